@@ -16,6 +16,7 @@ use little_raft_benches::{
 };
 
 const BAR_MILLIS: f64 = 700.0;
+const CRASH_BAR_MILLIS: f64 = 50.0;
 /// The number of clients that write before the fault. An idle cluster would recover unrealistically
 /// fast.
 const CLIENTS: u64 = 4;
@@ -55,7 +56,7 @@ fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
         "kill -9 of the leader to the next write",
         "ms",
         Spread::of(&killed),
-        bound,
+        Bound::AtMost(CRASH_BAR_MILLIS),
     );
     report.bar(
         "SIGSTOP of the leader to the next write",

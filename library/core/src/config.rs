@@ -49,7 +49,7 @@ pub struct Config {
     /// always allowed.
     pub in_flight_bytes_max: usize,
     /// The maximum number of messages with entries in flight to one follower. A low limit causes
-    /// new proposals to be batched into the next message.
+    /// new proposals to be batched into the next message. The limit grows with the round-trip time.
     pub in_flight_messages_max: usize,
     /// The maximum total size of uncommitted entries, in bytes. At this limit, the leader rejects
     /// proposals.
@@ -80,7 +80,7 @@ impl Config {
             requests_readmission: true,
             seed: identity.directory_id,
             message_bytes_max: 256 << 10,
-            in_flight_bytes_max: 4 << 20,
+            in_flight_bytes_max: 16 << 20,
             in_flight_messages_max: 8,
             uncommitted_bytes_max: 64 << 20,
             cache_bytes_max: 32 << 20,
@@ -94,14 +94,14 @@ impl Config {
 pub struct Timing {
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The minimum election timeout. Each actual timeout is chosen at random between this value and
-    /// twice this value. The timeout grows if several terms pass without a leader.
+    /// The minimum election timeout. The effective timeout rises to four times the measured
+    /// round-trip time and after failed elections, up to 10 s. A follower starts an election after
+    /// a random time between one and two effective timeouts.
     pub election: Duration,
 }
 
 impl Default for Timing {
-    /// Returns a 50 ms heartbeat interval and a 400 ms election timeout, suitable for replicas in
-    /// one data center.
+    /// Returns a 50 ms heartbeat interval and a 400 ms election timeout.
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),

@@ -39,19 +39,31 @@ codec_struct! {
 
 impl Raft {
     /// Starts a pre-vote after an election timeout without a message from a leader (Raft §5.2).
-    pub(crate) fn election_timeout(&mut self) {
+    pub(crate) fn handle_election_timeout(&mut self) {
         self.common.reset_election_timer();
         if self.common.now.monotonic < self.common.promised_until {
             // A lease promise is still valid.
             return;
         }
-        let silence = Campaign::Silence(self.common.leader, self.common.silence());
+        let reason = match self.common.recent_crash() {
+            Some(crash) => Campaign::Crash(crash.leader),
+            None => Campaign::Silence(self.common.leader, self.common.silence()),
+        };
         if self.common.leader.is_some() {
             self.become_follower(self.common.term, None);
         }
         if self.common.may_campaign() {
-            self.common.out.events.push(RaftEvent::Campaigns(silence));
+            self.common.out.events.push(RaftEvent::Campaigns(reason));
             self.become_pre_candidate();
+        }
+    }
+
+    /// Stops supporting a leader that has probably crashed. A false report is harmless, because the
+    /// other voters reject the pre-vote, and the next heartbeat restores the leader.
+    pub(crate) fn handle_crash(&mut self, peer: ReplicaId) {
+        if self.common.leader == Some(peer) && peer != self.common.config.id {
+            self.become_follower(self.common.term, None);
+            self.common.schedule_early_election(peer);
         }
     }
 
@@ -192,7 +204,8 @@ impl Raft {
     /// Starts an election immediately if this replica is not eligible to lead but has just rejected
     /// a vote request because the candidate's log is stale. Ineligible replicas normally wait
     /// longer than other replicas before they start an election, but in this case they may be the
-    /// only replicas that have the latest entries.
+    /// only replicas that have the latest entries. The same applies to a voter that is waiting for
+    /// its turn after a crash.
     fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
         let Some(VoteRejection::StaleLog(last)) = rejection else {
             return;
@@ -205,8 +218,9 @@ impl Raft {
         // Check that there is no live leader, because the request may be a delayed one that the
         // current leader sent as a candidate during an earlier leadership transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !common.has_live_leader();
-        if is_free && can_help && !common.is_eligible_to_lead() {
-            self.election_timeout();
+        let is_waiting = !common.is_eligible_to_lead() || common.recent_crash().is_some();
+        if is_free && can_help && is_waiting {
+            self.handle_election_timeout();
         }
     }
 
@@ -270,6 +284,7 @@ impl Raft {
         let common = &mut self.common;
         common.leader = Some(common.config.id);
         common.leaderless_terms = 0;
+        common.crash = None;
         common.election_timer.stop();
         common.heartbeat_timer.start(common.now.monotonic);
         common.last_contact = common.now.monotonic;
@@ -284,6 +299,7 @@ impl Common {
     pub(crate) fn pre_vote(&mut self) -> RequestVote {
         RequestVote {
             number: self.outbox.next_number(),
+            sent: self.now.monotonic,
             kind: VoteKind::PreVote,
             last: self.log.last(),
         }
@@ -329,7 +345,8 @@ impl Common {
     }
 
     /// Returns whether this replica is the leader or has received a message from the leader within
-    /// the minimum election timeout.
+    /// the configured election timeout. The effective one would let a distant voter delay the
+    /// election of a near candidate.
     fn has_live_leader(&self) -> bool {
         let is_recent = self.silence() < self.config.timing.election;
         self.leader
@@ -346,6 +363,7 @@ impl RequestVote {
     fn reply(&self, granted: bool) -> Body {
         Body::RequestVoteReply(RequestVoteReply {
             number: self.number,
+            sent: self.sent,
             kind: self.kind,
             granted,
         })

@@ -15,7 +15,7 @@ use crate::{Entry, EntryKind, Position, ReplicaId, codec_struct};
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct FollowerState {
     /// The stamp of the most recent request.
-    last_request: Stamp,
+    pub(crate) last_request: Stamp,
     /// The highest index at which this log is known to match the leader's.
     pub(crate) verified: u64,
     /// The leader's commit index.

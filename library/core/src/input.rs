@@ -30,6 +30,8 @@ pub enum Input {
     Message(Box<Message>),
     /// Recent messages to this peer may have been lost.
     Unreachable(ReplicaId),
+    /// The peer's process has probably ended. If it was the leader, a pre-vote starts shortly.
+    Crashed(ReplicaId),
     /// Appends a proposal to the log, or forwards it to the current leader. Unless it is lost in
     /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with
     /// this number, or in [`Outputs::rejected`](crate::Outputs::rejected).

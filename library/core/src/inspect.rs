@@ -2,8 +2,10 @@
 
 use alloc::vec;
 use core::hash::{Hash, Hasher};
+use core::time::Duration;
 
 use crate::eligibility::MemberStatus;
+use crate::estimator::Estimator;
 use crate::message::VoteKind;
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
@@ -21,12 +23,23 @@ pub struct Follower {
     pub progress_at: u64,
     /// The minimum index of the snapshot that the follower needs, if it needs one.
     pub needs_snapshot: Option<u64>,
+    /// The number of bytes that the follower has stored of that snapshot.
+    pub snapshot_bytes: u64,
+    /// Whether the follower lacks entries, and has made no progress for five election timeouts.
+    pub is_stalled: bool,
+    /// The follower's effective election timeout.
+    pub election_timeout: Duration,
 }
 
 impl Raft {
     /// Returns the configuration, with the current timeouts.
     pub fn config(&self) -> &Config {
         &self.common.config
+    }
+
+    /// Returns the effective election timeout, which is at least the configured one.
+    pub fn election_timeout(&self) -> Duration {
+        Duration::from_nanos(self.common.election_timeout())
     }
 
     /// Returns the server state.
@@ -115,6 +128,9 @@ impl Raft {
             match_index: peer.match_index,
             progress_at: peer.progress_at,
             needs_snapshot: peer.needs_snapshot(&self.common),
+            snapshot_bytes: peer.snapshot_bytes.unwrap_or(0),
+            is_stalled: peer.is_stalled(&self.common),
+            election_timeout: Duration::from_nanos(peer.timeout(&self.common)),
         })
     }
 
@@ -148,14 +164,16 @@ impl Raft {
         self.common.log.term_at(index)
     }
 
-    /// Hashes the replica's entire state except the random number generator. Times are hashed
-    /// relative to the current time. Replicas with equal fingerprints behave identically. Take the
-    /// pending outputs before calling this method.
+    /// Hashes the replica's entire state except the random number generator and the measured
+    /// delays. Times are hashed relative to the current time. Replicas with equal fingerprints
+    /// differ only in their timeouts. Take the pending outputs before calling this method.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let mut copy = self.clone();
         copy.make_times_relative();
         copy.common.now = Now::default();
         copy.common.random = Random(0);
+        copy.common.estimator = Estimator::default();
+        copy.common.reads.began_at = 0;
         copy.common.out = Outputs::default();
         copy.hash(hasher);
     }
@@ -171,6 +189,9 @@ impl Raft {
         if let MemberStatus::Bootstrapping { until, .. } = &mut common.status {
             times.push(until);
         }
+        if let ServerState::Candidate(candidate) = &mut self.state {
+            candidate.request.sent = 0;
+        }
         if let ServerState::Leader(leader) = &mut self.state {
             times.push(&mut leader.committed_at);
             times.extend(leader.probes.values_mut().map(|it| &mut it.progress_at));
@@ -183,6 +204,10 @@ impl Raft {
             }
             for peer in leader.progress.values_mut() {
                 times.extend([&mut peer.last_contact, &mut peer.lease_until]);
+                times.push(&mut peer.confirmed_at);
+                peer.lost_at = None;
+                peer.estimator = Estimator::default();
+                peer.transfer_until = u64::from(peer.transfer_until > now);
                 // `progress_at` affects only log retention and the behavior of a leader with a
                 // stalled disk. The model checker covers neither case.
                 peer.progress_at = 0;

@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::estimator::Estimator;
 use crate::message::Body;
-use crate::progress::Progress;
+use crate::progress::{Progress, STALL_TIMEOUTS};
 use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
@@ -85,6 +86,7 @@ impl Leader {
         // it sent to earlier leaders: any such proposal that is not in the log has been lost.
         for progress in leader.progress.values_mut() {
             progress.awaited_commit = leader.term_start;
+            progress.estimator = Estimator::new(common.estimator.estimate);
         }
         leader
     }
@@ -109,7 +111,7 @@ impl Leader {
             Body::AppendEntriesReply(reply) => {
                 self.handle_append_entries_reply(common, from, reply);
             }
-            Body::InstallSnapshotReply(reply) => common.out.snapshot_replies.push((from, reply)),
+            Body::InstallSnapshotReply(reply) => self.handle_snapshot_reply(common, from, reply),
             Body::Forward(forward) => self.handle_forward(common, from, forward),
             Body::ReadIndex(number) => self.handle_read_index(common, from, number),
             Body::Query(number, query) if self.progress.contains_key(&from) => {
@@ -149,8 +151,9 @@ impl Leader {
     /// must step down because it would otherwise prevent the election of a working leader.
     pub(crate) fn reason_to_step_down(&mut self, common: &mut Common) -> Option<StepDown> {
         let now = common.now.monotonic;
-        let election = common.config.timing.election_nanos();
-        common.last_contact = self.reached_by_quorum(common, now, |peer| peer.last_contact);
+        common.last_contact = self.reached_by_quorum(common, now, |peer| peer.confirmed_at);
+        let estimate = self.estimate_for_quorum(common);
+        common.estimator = estimate.map_or(common.estimator, Estimator::new);
         self.track_disk_progress(common);
         if common.committed == common.log.last().index {
             self.committed_at = now;
@@ -163,15 +166,29 @@ impl Leader {
             Some(StepDown::NotAVoter)
         } else if common.no_step_down_before.is_some_and(|time| now < time) {
             None
-        } else if time_since(common.last_contact) >= election {
+        } else if estimate.is_none() {
             Some(StepDown::NoContact)
-        } else if time_since(disk_lag_since) >= election {
+        } else if time_since(disk_lag_since) >= common.config.timing.election_nanos() {
             Some(StepDown::SlowDisk)
-        } else if time_since(progress_at) >= 5 * election {
+        } else if time_since(progress_at) >= STALL_TIMEOUTS * common.election_timeout() {
             Some(StepDown::NoProgress)
         } else {
             None
         }
+    }
+
+    /// Returns the estimate for the nearest quorum that is in contact, or `None` if there is no
+    /// such quorum (check-quorum, thesis §6.2).
+    fn estimate_for_quorum(&self, common: &Common) -> Option<u64> {
+        // A quorum selects the highest values, so negate the estimates.
+        let negated = self.reached_by_quorum(common, u64::MAX, |peer| {
+            if peer.is_in_contact(common) {
+                !peer.estimator.estimate
+            } else {
+                0
+            }
+        });
+        (negated > 0).then_some(!negated)
     }
 
     /// Records the commit index if the leader's own disk has not synced up to that index yet. The
@@ -188,7 +205,7 @@ impl Leader {
         }
     }
 
-    /// Returns the time at which a quorum last accepted new entries, or the current time if a
+    /// Returns the time at which a quorum was last receiving data, or the current time if a
     /// quorum already has the next entry to commit.
     fn quorum_advanced_at(&self, common: &Common) -> u64 {
         let now = common.now.monotonic;
@@ -197,15 +214,15 @@ impl Leader {
         // Count the leader toward the quorum, except when its disk lacks the next entry and the
         // followers form a quorum on their own. The exception exists because a different leader
         // would then be able to commit.
-        let others = self.reached_by_quorum(common, 0, |peer| peer.last_contact);
-        let others_suffice = now < others + common.config.timing.election_nanos();
+        let others_suffice =
+            self.reached_by_quorum(common, 0, |peer| peer.is_in_contact(common).into()) > 0;
         let counts = common.log.durable() >= next || !others_suffice;
         let own = if counts { now } else { 0 };
         self.reached_by_quorum(common, own, |peer| {
             if peer.match_index >= next {
                 now
             } else {
-                peer.advanced_at.unwrap_or(0)
+                peer.receiving_at()
             }
         })
     }

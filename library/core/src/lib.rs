@@ -34,6 +34,7 @@ mod config;
 mod disk;
 mod election;
 mod eligibility;
+mod estimator;
 mod follower;
 mod input;
 mod inspect;

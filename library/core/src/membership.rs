@@ -270,7 +270,7 @@ impl Leader {
             if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
                 // Reset the replication progress, because it refers to the member's old data
                 // directory.
-                *progress = Progress::new(last, progress.last_contact);
+                *progress = Progress::new(last, progress.confirmed_at);
             }
         }
         let payload = next.to_bytes();

@@ -123,6 +123,8 @@ pub enum Body {
 pub struct RequestVote {
     /// Identifies the election. Unique per candidate.
     pub number: u64,
+    /// The time at which the request was made, on the candidate's monotonic clock.
+    pub sent: u64,
     /// The kind of vote.
     pub kind: VoteKind,
     /// The candidate's last log entry.
@@ -147,6 +149,8 @@ pub enum VoteKind {
 pub struct RequestVoteReply {
     /// The number of the request.
     pub number: u64,
+    /// The time at which the request was made.
+    pub sent: u64,
     /// The kind of vote that was requested.
     pub kind: VoteKind,
     /// Whether the vote is granted.
@@ -163,6 +167,8 @@ pub struct Stamp {
     pub sent: u64,
     /// The latest round of read confirmation at the time of the request.
     pub round: u64,
+    /// The election timeout that the round trips to the recipient require, in nanoseconds.
+    pub estimate: u64,
 }
 
 /// The AppendEntries RPC (Raft Figure 2).
@@ -315,6 +321,9 @@ impl RequestVoteReply {
 }
 
 impl InstallSnapshot {
+    /// The maximum size of a chunk, in bytes.
+    pub const DATA_BYTES_MAX: usize = 512 << 10;
+
     /// Returns the offset of the next chunk.
     pub fn end(&self) -> u64 {
         self.offset.saturating_add(self.data.len() as u64)
@@ -362,9 +371,9 @@ codec_struct! {
     Message after Self::VERSION {
         cluster, instance, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
     }
-    Stamp { number, sent, round }
-    RequestVote { number, kind, last }
-    RequestVoteReply { number, kind, granted }
+    Stamp { number, sent, round, estimate }
+    RequestVote { number, sent, kind, last }
+    RequestVoteReply { number, sent, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }
     AppendEntriesReply { stamp, promise, is_eligible_to_lead, applied, outcome }

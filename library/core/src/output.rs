@@ -257,6 +257,8 @@ pub enum Campaign {
     Silence(Option<ReplicaId>, Duration),
     /// The given leader is transferring leadership to this replica.
     Transfer(ReplicaId),
+    /// The transport has reported that the given leader's process has ended.
+    Crash(ReplicaId),
 }
 
 /// The reason why a vote request was rejected.

@@ -11,8 +11,16 @@
 
 use alloc::collections::VecDeque;
 
+use crate::estimator::{Estimator, ROUND_TRIPS};
 use crate::raft::Common;
 use crate::{Config, ReplicaId, codec_enum, codec_struct};
+
+/// The number of election timeouts after which replication without progress counts as stalled.
+pub(crate) const STALL_TIMEOUTS: u64 = 5;
+/// The lowest supported bandwidth to a follower, in bytes per second.
+const BANDWIDTH_MIN: u64 = 16 << 10;
+/// The round-trip time that [`Config::in_flight_messages_max`] is meant for, in nanoseconds.
+const WINDOW_ROUND_TRIP: u64 = 20_000_000;
 
 /// The replication progress of one follower (Raft Figure 2: `nextIndex` and `matchIndex`).
 #[derive(Clone, Debug, Default, Hash)]
@@ -30,8 +38,20 @@ pub(crate) struct Progress {
     pub(crate) last_request: u64,
     /// The value of `last_request` when `state` last changed.
     last_request_at_change: u64,
-    /// The send time of the most recent request that the follower has replied to.
+    /// The arrival time of the follower's latest reply.
     pub(crate) last_contact: u64,
+    /// The send time of the most recent request that the follower has replied to.
+    pub(crate) confirmed_at: u64,
+    pub(crate) estimator: Estimator,
+    /// When the oldest data in flight would arrive at the lowest supported bandwidth. A follower
+    /// acknowledges only whole messages, so it is assumed to make progress until then.
+    pub(crate) transfer_until: u64,
+    /// When data was first lost since the follower last made progress. Data that must still be
+    /// resent an election timeout later gets no transfer time, because the link may drop all large
+    /// messages.
+    pub(crate) lost_at: Option<u64>,
+    /// The number of bytes that the follower has stored of the snapshot that it needs.
+    pub(crate) snapshot_bytes: Option<u64>,
     /// The send time of the most recent request whose reply advanced `match_index`.
     pub(crate) advanced_at: Option<u64>,
     /// The time at which `match_index` last advanced or the follower reconnected.
@@ -58,7 +78,8 @@ pub(crate) struct Progress {
 codec_struct! {
     Progress {
         match_index, acknowledged, next_index, state, last_request, last_request_at_change, last_contact, advanced_at, progress_at,
-        is_eligible_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight
+        is_eligible_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight,
+        confirmed_at, estimator, transfer_until, lost_at, snapshot_bytes
      }
 }
 
@@ -86,18 +107,51 @@ impl Progress {
         Self {
             next_index: last + 1,
             last_contact: now,
+            confirmed_at: now,
             progress_at: now,
             lease_until: now,
             ..Self::default()
         }
     }
 
-    /// Resets the progress, except for the index that the follower has acknowledged.
+    /// Resets the progress, except for the acknowledged index and the measurements.
     pub(crate) fn restart(&mut self, last: u64) {
         *self = Self {
             acknowledged: self.acknowledged,
-            ..Self::new(last, self.last_contact)
+            estimator: self.estimator,
+            last_contact: self.last_contact,
+            ..Self::new(last, self.confirmed_at)
         };
+    }
+
+    /// Records a reply to a request that was `sent` at that time. Even a late reply is a contact.
+    pub(crate) fn update_contact(&mut self, common: &Common, sent: u64) {
+        let now = common.now.monotonic;
+        if !self.is_in_contact(common) {
+            // The follower has just reconnected, so give it time to make progress.
+            (self.progress_at, self.lost_at) = (now, None);
+        }
+        self.estimator.skip_first_round_trip(now);
+        // A reply that was overtaken has waited for the disk, and not for the network.
+        if sent > self.confirmed_at {
+            self.estimator.raise(now, sent, common.config.timing);
+            self.estimator.lower(now, sent, sent - self.confirmed_at);
+            self.confirmed_at = sent;
+        }
+        self.last_contact = now;
+    }
+
+    /// Records that the follower has made progress, and that `bytes` are the next to arrive.
+    pub(crate) fn update_transfer(&mut self, now: u64, bytes: usize) {
+        (self.lost_at, self.transfer_until) = (None, now + transfer_time(bytes));
+    }
+
+    /// Records that the data in flight, if any, may have been lost.
+    pub(crate) fn update_lost(&mut self, now: u64) {
+        if self.is_in_flight() {
+            self.lost_at.get_or_insert(now);
+        }
+        self.transfer_until = self.transfer_until.min(now);
     }
 
     pub(crate) fn become_probe(&mut self, next_index: u64) {
@@ -118,12 +172,15 @@ impl Progress {
     fn become_state(&mut self, state: ProgressState) {
         self.state = state;
         self.fetching = 0;
+        self.snapshot_bytes = None;
         self.in_flight.clear();
         self.last_request_at_change = self.last_request;
     }
 
-    /// Advances `match_index` after a successful reply. `base` is the leader's snapshot index.
-    pub(crate) fn update_match_index(&mut self, index: u64, base: u64) {
+    /// Advances `match_index` after a successful reply.
+    pub(crate) fn update_match_index(&mut self, common: &Common, index: u64) {
+        let (now, base) = (common.now.monotonic, common.log.base().index);
+        let has_advanced = index > self.match_index;
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(self.match_index + 1);
         let needs_only_entries = match self.state {
@@ -132,16 +189,35 @@ impl Progress {
             ProgressState::Snapshot(needed) => self.match_index >= needed.max(base),
         };
         if needs_only_entries {
+            // Do not resend the entries of a probe that may still be in transit.
+            let probe = self
+                .in_flight
+                .pop_front()
+                .filter(|_| now < self.transfer_until);
             self.become_state(ProgressState::Replicate);
+            if let Some((last, _)) = probe {
+                self.next_index = self.next_index.max(last + 1);
+                self.in_flight.extend(probe);
+            }
         }
         self.in_flight.retain(|(last, _)| *last > self.match_index);
+        if has_advanced {
+            self.update_transfer(now, self.in_flight.front().map_or(0, |(_, bytes)| *bytes));
+        }
     }
 
     /// Records that entries up to `last` were sent.
-    pub(crate) fn update_sent(&mut self, last: u64, bytes: usize) {
+    pub(crate) fn update_sent(&mut self, common: &Common, last: u64, bytes: usize) {
+        let now = common.now.monotonic;
+        let keeps_failing = self
+            .lost_at
+            .is_some_and(|at| now >= at + self.timeout(common));
+        if self.in_flight.is_empty() && !keeps_failing {
+            self.transfer_until = now + transfer_time(bytes);
+        }
+        self.in_flight.push_back((last, bytes));
         if let ProgressState::Replicate = self.state {
             self.next_index = last + 1;
-            self.in_flight.push_back((last, bytes));
         } else {
             self.state = ProgressState::Paused;
         }
@@ -166,7 +242,9 @@ impl Progress {
             ProgressState::Probe => true,
             ProgressState::Replicate => {
                 let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
-                let has_room = self.in_flight.len() < config.in_flight_messages_max
+                let scale = 1 + self.estimator.estimate / ROUND_TRIPS / WINDOW_ROUND_TRIP;
+                let has_room = self.in_flight.len() / (scale as usize)
+                    < config.in_flight_messages_max
                     && bytes < config.in_flight_bytes_max;
                 has_room || self.in_flight.is_empty()
             }
@@ -187,7 +265,24 @@ impl Progress {
     /// initially treats every follower as being in contact.
     pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
         let silence = common.now.monotonic.saturating_sub(self.last_contact);
-        silence < common.config.timing.election_nanos()
+        silence < self.timeout(common)
+    }
+
+    /// Returns the follower's effective election timeout, in nanoseconds.
+    pub(crate) fn timeout(&self, common: &Common) -> u64 {
+        self.estimator.timeout(common.config.timing)
+    }
+
+    /// Returns the last time at which the follower may have been receiving data.
+    pub(crate) fn receiving_at(&self) -> u64 {
+        self.transfer_until.min(self.last_contact)
+    }
+
+    /// Returns whether the follower lacks entries and has made no progress for a long time.
+    pub(crate) fn is_stalled(&self, common: &Common) -> bool {
+        let since = self.progress_at.max(self.transfer_until);
+        self.match_index < common.log.last().index
+            && common.now.monotonic >= since + STALL_TIMEOUTS * self.timeout(common)
     }
 
     /// Returns whether this follower could become the next leader once it has caught up.
@@ -201,4 +296,8 @@ impl Progress {
     pub(crate) fn has_caught_up(&self, common: &Common, index: u64) -> bool {
         self.match_index >= index && self.is_in_contact(common)
     }
+}
+
+fn transfer_time(bytes: usize) -> u64 {
+    bytes as u64 * (1_000_000_000 / BANDWIDTH_MIN)
 }

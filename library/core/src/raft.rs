@@ -8,14 +8,16 @@ use crate::config::nanos;
 use crate::disk::Disk;
 use crate::election::Candidate;
 use crate::eligibility::{MemberStatus, Peer};
+use crate::estimator::Estimator;
 use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::log::Log;
-use crate::message::Body;
+use crate::message::{Body, Stamp};
 use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::reads::Reads;
 use crate::timer::Timer;
+use crate::timers::Crash;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, IgnoreReason, Input, Message, Now, Outputs, Position, RaftEvent,
@@ -98,6 +100,10 @@ pub(crate) struct Common {
     pub(crate) leader: Option<ReplicaId>,
     /// The number of term changes since there was last a leader.
     pub(crate) leaderless_terms: u32,
+    /// The delay to the leader or, on the leader, to a quorum.
+    pub(crate) estimator: Estimator,
+    /// The reported crash of the last leader, until there is a new one.
+    pub(crate) crash: Option<Crash>,
     pub(crate) follower: FollowerState,
     pub(crate) reads: Reads,
     /// On a follower, the arrival time of the last message from the leader. On the leader, the send
@@ -134,7 +140,7 @@ codec_struct! {
         config, process, now, random, peers, outbox, term, vote, committed, log, status, lost_up_to, leader,
         leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
         no_step_down_before, disk, has_disk_space, is_apply_stalled, is_apply_paused, applying,
-        duplicate_evidence, out, reported
+        duplicate_evidence, estimator, crash, out, reported
      }
 }
 
@@ -168,6 +174,8 @@ impl Raft {
             duplicate_evidence: 0,
             leader: None,
             leaderless_terms: 0,
+            estimator: Estimator::default(),
+            crash: None,
             follower: FollowerState::default(),
             reads: Reads::default(),
             last_contact: now.monotonic,
@@ -230,8 +238,9 @@ impl Raft {
             Input::ApplyStalled(is_stalled) => common.is_apply_stalled = is_stalled,
             Input::ApplyPaused(is_paused) => common.is_apply_paused = is_paused,
             Input::Unreachable(peer) => {
-                self.if_leader(|leader, _| leader.handle_unreachable(peer));
+                self.if_leader(|leader, common| leader.handle_unreachable(common, peer));
             }
+            Input::Crashed(peer) => self.handle_crash(peer),
             Input::TransferLeadership(to) => {
                 self.if_leader(|leader, common| leader.transfer_leadership(common, to));
             }
@@ -269,7 +278,8 @@ impl Raft {
     /// running.
     pub fn deadline(&self) -> Option<u64> {
         let timers = [self.common.election_timer, self.common.heartbeat_timer];
-        timers.into_iter().filter_map(|timer| timer.0).min()
+        let deadlines = timers.into_iter().filter_map(|timer| timer.0);
+        deadlines.chain(self.common.next_read_round_at()).min()
     }
 
     fn wake(&mut self) {
@@ -284,7 +294,7 @@ impl Raft {
             self.heartbeat_timeout();
         }
         if self.common.election_timer.is_due(now) {
-            self.election_timeout();
+            self.handle_election_timeout();
         }
     }
 
@@ -323,6 +333,9 @@ impl Raft {
         }
         if self.is_from_rival(&message) {
             return self.handle_rival(&message);
+        }
+        if let Body::RequestVoteReply(reply) = &message.body {
+            self.common.measure_vote(reply.sent);
         }
         match message.body {
             // These messages are handled regardless of their term. The term of a vote request is
@@ -412,13 +425,13 @@ impl Raft {
         }
         match body {
             Body::AppendEntries(append) => {
-                self.follow_leader(from);
+                self.follow_leader(from, append.stamp);
                 if let Err(at) = self.common.handle_append_entries(from, append) {
                     self.diverge(at);
                 }
             }
             Body::Heartbeat(heartbeat) => {
-                self.follow_leader(from);
+                self.follow_leader(from, heartbeat.stamp);
                 self.common.handle_heartbeat(heartbeat);
             }
             Body::RequestVoteReply(reply) => self.handle_request_vote_reply(from, reply),
@@ -440,13 +453,17 @@ impl Raft {
     }
 
     /// Follows `leader` and resets the election timer.
-    fn follow_leader(&mut self, leader: ReplicaId) {
+    fn follow_leader(&mut self, leader: ReplicaId, stamp: Stamp) {
         self.become_follower(self.common.term, Some(leader));
         // The leader's message passed the identity checks. This means that the leader has either
         // bound this replica's id to this data directory or not bound the id yet.
         self.common.end_bootstrap();
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;
+        self.common.crash = None;
+        if stamp > self.common.follower.last_request {
+            self.common.estimator = Estimator::new(stamp.estimate);
+        }
         self.common.reset_election_timer();
     }
 

@@ -2,7 +2,9 @@
 //!
 //! The leader confirms all pending reads with one heartbeat round that starts after they arrived. A
 //! follower requests a read index from the leader, with one request for all its pending reads.
+//! On a slow network, rounds overlap, so that a read does not wait for an earlier round.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::mem;
 
@@ -14,8 +16,10 @@ use crate::queries::LeaderQuery;
 use crate::raft::Common;
 use crate::{Rejection, ReplicaId, codec_enum, codec_struct};
 
-/// The maximum number of reads that can wait for the next round.
-const WAITING_MAX: usize = 1 << 16;
+/// The maximum number of reads that can wait for a read index.
+const READS_MAX: usize = 1 << 16;
+/// The maximum number of overlapping rounds. They are spread over one election timeout.
+const ROUNDS_MAX: usize = 64;
 
 /// A request that needs a read index.
 #[derive(Clone, Debug, Hash)]
@@ -43,45 +47,64 @@ codec_enum! {
 pub(crate) struct Reads {
     /// Reads that are waiting for the next round.
     waiting: Vec<Reader>,
-    /// Reads in the current round.
-    in_round: Vec<Reader>,
-    /// The unique number of the current round. The leader includes it in every request.
+    /// The unconfirmed rounds, oldest first.
+    rounds: VecDeque<Round>,
+    /// The unique number of the latest round. The leader includes it in every request.
     pub(crate) number: u64,
-    /// The commit index at the start of the round, which becomes the read index.
-    index: u64,
+    /// When the latest round began.
+    pub(crate) began_at: u64,
     /// Whether the follower's request must be sent again.
     is_repeat_due: bool,
 }
 
+#[derive(Clone, Debug, Hash)]
+struct Round {
+    number: u64,
+    /// The commit index at the start of the round, which becomes the leader's read index.
+    index: u64,
+    readers: Vec<Reader>,
+}
+
 codec_struct! {
-    Reads { waiting, in_round, number, index, is_repeat_due }
+    Reads { waiting, rounds, number, began_at, is_repeat_due }
+    Round { number, index, readers }
 }
 
 impl Reads {
     /// Queues a request for the next round. If the queue is full, the request is dropped and
     /// eventually times out.
     pub(crate) fn add(&mut self, reader: Reader) {
-        if self.waiting.len() < WAITING_MAX {
+        if !self.is_full() {
             self.waiting.push(reader);
         }
     }
 
-    fn begin_round(&mut self, number: u64, index: u64) {
-        self.number = number;
-        self.index = index;
-        self.in_round = mem::take(&mut self.waiting);
+    fn is_full(&self) -> bool {
+        let in_rounds: usize = self.rounds.iter().map(|round| round.readers.len()).sum();
+        self.waiting.len() + in_rounds >= READS_MAX
+    }
+
+    /// Takes the oldest round if it did not begin after the round with this `number`.
+    fn take_round(&mut self, number: u64) -> Option<Round> {
+        self.rounds.front().filter(|round| round.number <= number)?;
+        self.rounds.pop_front()
+    }
+
+    fn take_all(&mut self) -> Vec<Reader> {
+        let in_rounds = self.rounds.drain(..).flat_map(|round| round.readers);
+        in_rounds.chain(self.waiting.drain(..)).collect()
     }
 
     /// Requeues local reads after a leader change. Followers resend their own requests.
     pub(crate) fn restart(&mut self) {
-        self.waiting.append(&mut self.in_round);
+        self.waiting = self.take_all();
         self.waiting
             .retain(|reader| matches!(reader, Reader::Local { .. }));
     }
 
     /// Schedules a retry, because the follower's request or its reply may have been lost.
     pub(crate) fn repeat_request(&mut self) {
-        self.is_repeat_due = !self.in_round.is_empty();
+        self.is_repeat_due = !self.rounds.is_empty();
     }
 }
 
@@ -95,8 +118,8 @@ impl Leader {
     }
 
     // ANCHOR: begin_read_round
-    /// Starts the next round of read confirmation once the previous round is complete. While the
-    /// leader holds a valid lease, it confirms reads without a round.
+    /// Starts the next round of read confirmation if it is due. While the leader holds a valid
+    /// lease, it confirms reads without a round.
     pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
         // A new leader's commit index may be stale until it has committed an entry from its own
         // term.
@@ -105,14 +128,12 @@ impl Leader {
             return;
         }
         if self.has_lease(common) {
-            let reads = &mut common.reads;
-            reads.in_round.append(&mut reads.waiting);
-            common.report_read_index(common.committed);
-        } else if common.reads.in_round.is_empty() {
-            let number = common.outbox.next_number();
-            common.reads.begin_round(number, common.committed);
-            for &peer in self.progress.keys() {
-                common.send_heartbeat(peer);
+            let readers = common.reads.take_all();
+            common.report_read_index(readers, common.committed);
+        } else if common.is_read_round_due() {
+            common.add_read_round();
+            for (&peer, progress) in &self.progress {
+                progress.send_heartbeat(common, peer);
             }
             self.confirm_reads(common);
         }
@@ -130,12 +151,14 @@ impl Leader {
                 < self.reached_by_quorum(common, u64::MAX, |peer| peer.lease_until)
     }
 
-    /// Completes the current round if a quorum has acknowledged it.
+    /// Completes the rounds that a quorum has acknowledged.
     pub(crate) fn confirm_reads(&mut self, common: &mut Common) {
-        let round = common.reads.number;
-        let has_reads = !common.reads.in_round.is_empty();
-        if has_reads && self.reached_by_quorum(common, round, |peer| peer.read_round) >= round {
-            common.report_read_index(common.reads.index);
+        if common.reads.rounds.is_empty() {
+            return;
+        }
+        let confirmed = self.reached_by_quorum(common, u64::MAX, |peer| peer.read_round);
+        while let Some(round) = common.reads.take_round(confirmed) {
+            common.report_read_index(round.readers, round.index);
         }
     }
 }
@@ -144,7 +167,7 @@ impl Common {
     pub(crate) fn read(&mut self, ticket: u64) {
         let rejection = if self.config.witness {
             Rejection::Witness
-        } else if self.reads.waiting.len() >= WAITING_MAX {
+        } else if self.reads.is_full() {
             // Without a limit, pending reads would accumulate if this replica could receive
             // messages from the leader but not send any.
             Rejection::Busy
@@ -154,12 +177,36 @@ impl Common {
         self.out.reads.push((ticket, Err(rejection)));
     }
 
-    /// Sends a follower's request for a read index, if the previous request has completed or must
-    /// be retried.
+    /// Returns when the waiting reads get a round even if the previous one is still unconfirmed.
+    pub(crate) fn next_read_round_at(&self) -> Option<u64> {
+        let reads = &self.reads;
+        let may_overlap =
+            !reads.waiting.is_empty() && (1..ROUNDS_MAX).contains(&reads.rounds.len());
+        may_overlap.then(|| reads.began_at + self.election_timeout() / ROUNDS_MAX as u64)
+    }
+
+    fn is_read_round_due(&self) -> bool {
+        match self.next_read_round_at() {
+            Some(at) => at <= self.now.monotonic,
+            None => self.reads.rounds.is_empty() && !self.reads.waiting.is_empty(),
+        }
+    }
+
+    fn add_read_round(&mut self) {
+        let reads = &mut self.reads;
+        (reads.number, reads.began_at) = (self.outbox.next_number(), self.now.monotonic);
+        reads.rounds.push_back(Round {
+            number: reads.number,
+            index: self.committed,
+            readers: mem::take(&mut reads.waiting),
+        });
+    }
+
+    /// Sends a follower's request for a read index, if a round or a retry is due.
     pub(crate) fn request_read_index(&mut self) {
         let Some(leader) = self.leader else { return };
-        if self.reads.in_round.is_empty() && !self.reads.waiting.is_empty() {
-            self.reads.begin_round(self.outbox.next_number(), 0);
+        if self.is_read_round_due() {
+            self.add_read_round();
         } else if !self.reads.is_repeat_due {
             return;
         }
@@ -168,17 +215,19 @@ impl Common {
         self.schedule_heartbeat();
     }
 
+    /// Completes a round and all earlier ones, whose reads also arrived before the request.
     pub(crate) fn handle_read_index_reply(&mut self, number: u64, index: u64) {
-        if number == self.reads.number {
+        if self.reads.rounds.iter().any(|round| round.number == number) {
             self.update_committed(index);
-            self.report_read_index(index);
+            while let Some(round) = self.reads.take_round(number) {
+                self.report_read_index(round.readers, index);
+            }
         }
     }
 
-    /// Delivers the read index to all requests in the current round. Each replica serves its own
-    /// reads once it has applied that index.
-    fn report_read_index(&mut self, index: u64) {
-        for reader in mem::take(&mut self.reads.in_round) {
+    /// Delivers the read index. Each replica serves its own reads once it has applied that index.
+    fn report_read_index(&mut self, readers: Vec<Reader>, index: u64) {
+        for reader in readers {
             match reader {
                 Reader::Local { ticket } => self.out.reads.push((ticket, Ok(index))),
                 Reader::Follower { id, number } => {

@@ -44,7 +44,7 @@ impl Leader {
             // On a slow link, in-flight entries can delay the AppendEntries by more than an
             // election timeout, so also send a heartbeat that can overtake them.
             if progress.is_in_flight() {
-                common.send_heartbeat(peer);
+                progress.send_heartbeat(common, peer);
             }
         }
     }
@@ -90,17 +90,13 @@ impl Leader {
         let Some(progress) = self.progress.get_mut(&from) else {
             return;
         };
-        // Use the send time of the request as the time of contact, because the reply may have been
-        // delayed.
-        let sent = reply.stamp.sent.min(common.now.monotonic);
-        if sent >= progress.last_contact + common.config.timing.election_nanos() {
-            // The follower has just reconnected, so give it time to make progress.
-            progress.progress_at = common.now.monotonic;
-        }
-        progress.last_contact = progress.last_contact.max(sent);
+        let now = common.now.monotonic;
+        let sent = reply.stamp.sent.min(now);
+        progress.update_contact(common, sent);
         progress.read_round = progress.read_round.max(reply.stamp.round);
         progress.is_eligible_to_lead = reply.is_eligible_to_lead;
         if let Some(Leases { longest, drift }) = common.config.leases {
+            // A lease counts from the send time, because the reply may have been delayed.
             let promised_until = sent + reply.promise.min(nanos(longest));
             let lease_until = promised_until.saturating_sub(nanos(drift));
             progress.lease_until = progress.lease_until.max(lease_until);
@@ -119,6 +115,9 @@ impl Leader {
                     progress.match_index = 0;
                 }
                 if progress.is_new_rejection(reply.stamp.number, prev) {
+                    if let ProgressState::Replicate = progress.state {
+                        progress.update_lost(now);
+                    }
                     // Skip an entire term at a time (end of Raft §5.3).
                     let conflict = common.log.find_conflict_by_term(hint).index;
                     progress.become_probe(prev.min(conflict + 1));
@@ -152,7 +151,7 @@ impl Leader {
             common.out.events.extend(event);
         }
         let newly_matched = progress.match_index + 1..=index;
-        progress.update_match_index(index, common.log.base().index);
+        progress.update_match_index(common, index);
         // Only entries from this term are committed by counting replicas, so the leader does not
         // rely on acknowledgments of entries from earlier terms.
         let of_this_term = Some(index).filter(|index| *index >= self.term_start);
@@ -180,8 +179,9 @@ impl Leader {
     // ANCHOR_END: commit
 
     /// Resends recent entries to a follower, because the messages may have been lost.
-    pub(crate) fn handle_unreachable(&mut self, peer: ReplicaId) {
+    pub(crate) fn handle_unreachable(&mut self, common: &Common, peer: ReplicaId) {
         if let Some(progress) = self.progress.get_mut(&peer) {
+            progress.update_lost(common.now.monotonic);
             if let ProgressState::Replicate = progress.state {
                 progress.become_probe(progress.match_index + 1);
             }
@@ -251,14 +251,14 @@ impl Progress {
         let bytes = entries.iter().map(Entry::bytes).sum();
         let last = self.next_index - 1 + entries.len() as u64;
         self.send_append_entries(common, to, entries);
-        self.update_sent(last, bytes);
+        self.update_sent(common, last, bytes);
     }
 
     /// Sends an AppendEntries request. If the request has no entries, its reply shows whether the
     /// follower has received everything up to `prev`, the last entry sent.
     fn send_append_entries(&mut self, common: &mut Common, to: ReplicaId, entries: Arc<[Entry]>) {
         let append = AppendEntries {
-            stamp: common.next_stamp(),
+            stamp: self.next_stamp(common),
             prev: common.log.position_at(self.next_index - 1),
             committed: common.committed,
             compact_to: self.compact_to,
@@ -270,25 +270,26 @@ impl Progress {
         self.last_request = append.stamp.number;
         common.send(to, Body::AppendEntries(append));
     }
+
+    pub(crate) fn send_heartbeat(&self, common: &mut Common, to: ReplicaId) {
+        let heartbeat = Heartbeat {
+            stamp: self.next_stamp(common),
+            committed: common.committed,
+        };
+        common.send(to, Body::Heartbeat(heartbeat));
+    }
+
+    fn next_stamp(&self, common: &mut Common) -> Stamp {
+        Stamp {
+            number: common.outbox.next_number(),
+            sent: common.now.monotonic,
+            round: common.reads.number,
+            estimate: self.estimator.estimate,
+        }
+    }
 }
 
 impl Common {
-    fn next_stamp(&mut self) -> Stamp {
-        Stamp {
-            number: self.outbox.next_number(),
-            sent: self.now.monotonic,
-            round: self.reads.number,
-        }
-    }
-
-    pub(crate) fn send_heartbeat(&mut self, to: ReplicaId) {
-        let heartbeat = Heartbeat {
-            stamp: self.next_stamp(),
-            committed: self.committed,
-        };
-        self.send(to, Body::Heartbeat(heartbeat));
-    }
-
     /// Returns as many entries starting at `first` as fit into a message. If they are not cached,
     /// requests them from storage and returns `None`.
     pub(crate) fn entries_for(&mut self, to: ReplicaId, first: u64) -> Option<Arc<[Entry]>> {

@@ -9,7 +9,8 @@
 use alloc::boxed::Box;
 use core::iter;
 
-use crate::message::{Body, InstallSnapshot};
+use crate::leader::Leader;
+use crate::message::{Body, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
 use crate::{Message, Position, ReplicaId, SnapshotMeta};
@@ -104,6 +105,27 @@ impl Common {
         if index >= first && index <= self.log.applied {
             self.begin_log_after(self.log.base_at(index));
         }
+    }
+}
+
+impl Leader {
+    /// Counts a stored chunk as progress, and passes the reply on to the caller.
+    pub(crate) fn handle_snapshot_reply(
+        &mut self,
+        common: &mut Common,
+        from: ReplicaId,
+        reply: InstallSnapshotReply,
+    ) {
+        let peer = self
+            .progress
+            .get_mut(&from)
+            .filter(|peer| peer.needs_snapshot(common).is_some());
+        if let (Some(peer), SnapshotOutcome::Stored(bytes)) = (peer, reply.outcome) {
+            if peer.snapshot_bytes.replace(bytes) < Some(bytes) {
+                peer.update_transfer(common.now.monotonic, InstallSnapshot::DATA_BYTES_MAX);
+            }
+        }
+        common.out.snapshot_replies.push((from, reply));
     }
 }
 

@@ -2,26 +2,91 @@
 
 use core::mem;
 
-use crate::Timing;
+use crate::estimator::{ROUND_TRIPS, TIMEOUT_MAX};
 use crate::raft::Common;
+use crate::{ReplicaId, Timing, codec_struct};
 
 /// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
 /// leader quickly after a long partition.
 const DOUBLINGS_MAX: u32 = 2;
 
+/// The factor by which the configured election timeout is reduced after a reported crash.
+const CRASH_SPEEDUP: u64 = 10;
+/// The same factor for the delay of the first candidate, which is 2 ms by default.
+const DETECTION_SPEEDUP: u64 = 200;
+
+/// The reported crash of a leader.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Crash {
+    pub(crate) leader: ReplicaId,
+    /// The time until which elections are retried quickly.
+    until: u64,
+}
+
+codec_struct! { Crash { leader, until } }
+
 impl Common {
-    /// Picks a random election timeout between the configured value and twice that value (Raft
-    /// §5.2).
-    ///
+    /// Returns the effective election timeout, in nanoseconds.
+    pub(crate) fn election_timeout(&self) -> u64 {
+        self.with_backoff(self.estimator.timeout(self.config.timing))
+    }
+
     /// If several terms pass without a leader, elections are probably taking longer than the
     /// timeout, and candidates are interrupting each other. The timeout then doubles with each
     /// term.
+    fn with_backoff(&self, timeout: u64) -> u64 {
+        let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
+        (timeout << doublings).min(TIMEOUT_MAX).max(timeout)
+    }
+
+    /// Measures a reply to a vote request, unless a leader was elected without waiting for it.
+    pub(crate) fn measure_vote(&mut self, sent: u64) {
+        if self.leader.is_none() {
+            self.estimator
+                .raise(self.now.monotonic, sent, self.config.timing);
+        }
+    }
+
+    /// Schedules an election after the crash of `leader`. The voters take turns by ID, one round
+    /// trip apart, to avoid a split vote. The first one waits briefly for the others to detect the
+    /// crash.
+    pub(crate) fn schedule_early_election(&mut self, leader: ReplicaId) {
+        let start = self.now.monotonic.max(self.promised_until);
+        let until = start + self.election_timeout();
+        self.crash = Some(Crash { leader, until });
+        let members = self.log.membership();
+        let is_eligible = self.is_eligible_to_lead();
+        let others = members
+            .voters()
+            .filter(|id| *id != leader && members.may_lead(*id));
+        let rank = others
+            .filter(|id| *id < self.config.id || !is_eligible)
+            .count() as u64;
+        let turn = self.timeout_after_crash() / ROUND_TRIPS;
+        self.election_timer
+            .start(start + self.config.timing.election_nanos() / DETECTION_SPEEDUP + rank * turn);
+    }
+
+    pub(crate) fn recent_crash(&self) -> Option<Crash> {
+        self.crash.filter(|crash| self.now.monotonic < crash.until)
+    }
+
+    /// Without a leader to wait for, a timeout only has to cover an election.
+    fn timeout_after_crash(&self) -> u64 {
+        let minimum = self.config.timing.election_nanos().div_ceil(CRASH_SPEEDUP);
+        self.with_backoff(self.estimator.estimate.max(minimum))
+    }
+
+    /// Picks a random election timeout between the effective value and twice that value (Raft
+    /// §5.2).
     ///
     /// A replica that is not eligible to lead waits for one additional timeout, so that eligible
     /// replicas start their elections first.
     pub(crate) fn reset_election_timer(&mut self) {
-        let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
-        let timeout = self.config.timing.election_nanos() << doublings;
+        let timeout = match self.recent_crash() {
+            Some(_) => self.timeout_after_crash(),
+            None => self.election_timeout(),
+        };
         let least = if self.is_eligible_to_lead() {
             timeout
         } else {

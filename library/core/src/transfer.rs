@@ -39,10 +39,10 @@ impl Leader {
             (is_ready, peer.match_index, is_next)
         };
         let voters = self.progress.iter().filter(|(id, _)| is_possible(**id));
-        if let Some((&to, _)) = voters.max_by_key(|(id, peer)| rank(**id, peer)) {
+        if let Some((&to, peer)) = voters.max_by_key(|(id, peer)| rank(**id, peer)) {
             self.transfer = Some(Transfer {
                 to,
-                until: common.now.monotonic + common.config.timing.election_nanos(),
+                until: common.now.monotonic + peer.timeout(common),
                 is_sent: false,
             });
             self.send_timeout_now(common);
@@ -127,6 +127,6 @@ impl Common {
     /// priority. The wait starts at the leader's election or at its previous transfer attempt. The
     /// delay is needed because that voter may be the previous leader, which has just failed.
     pub(crate) fn priority_transfer_interval(&self) -> u64 {
-        10 * self.config.timing.election_nanos()
+        10 * self.election_timeout()
     }
 }

@@ -36,7 +36,14 @@ impl Leader {
         common: &mut Common,
         next: &Membership,
     ) -> Result<(), ChangeError> {
-        let (now, election) = (common.now.monotonic, common.config.timing.election_nanos());
+        let now = common.now.monotonic;
+        let responsive = self
+            .progress
+            .values()
+            .filter(|peer| peer.is_in_contact(common));
+        let election = responsive
+            .map(|peer| peer.timeout(common))
+            .fold(common.election_timeout(), u64::max);
         self.probes
             .retain(|_, probe| now < probe.progress_at + 2 * election);
         let voters = Vec::from_iter(next.voters());
@@ -59,7 +66,7 @@ impl Leader {
         let peers = voters.iter().filter_map(|id| self.progress.get(id));
         let lagging = peers.filter(|peer| peer.match_index < probe.index);
         probe.progress_at = lagging
-            .map(|peer| peer.progress_at)
+            .map(|peer| peer.progress_at.max(peer.receiving_at()))
             .fold(probe.progress_at, u64::max);
         if now >= probe.progress_at + election {
             return Err(error);

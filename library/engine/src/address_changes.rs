@@ -133,7 +133,7 @@ fn is_recorded(members: &Membership, id: ReplicaId, address: &str) -> bool {
 }
 
 fn proof(raft: &Raft) -> u64 {
-    (SETTLE_TIMEOUTS * raft.config().timing.election).as_nanos() as u64
+    (SETTLE_TIMEOUTS * raft.election_timeout()).as_nanos() as u64
 }
 
 #[cfg(test)]

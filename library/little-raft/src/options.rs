@@ -10,7 +10,8 @@ use little_raft_engine::{ApplierConfig, EngineConfig};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The timeout of proposals and reads. Defaults to 5 s.
+    /// The timeout of proposals and reads. Defaults to 5 s. On a slow network, it grows by five
+    /// times the increase of the [election timeout](crate::status::Status::election_timeout).
     pub timeout: Duration,
 
     /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last

@@ -96,6 +96,12 @@ impl Deliver for PartitionedInbox {
         self.inbox.unreachable(peer);
     }
 
+    fn crashed(&self, peer: ReplicaId) {
+        if !self.partition.is_cut_off() {
+            self.inbox.crashed(peer);
+        }
+    }
+
     fn rejected(&self, rejected: Rejected) {
         self.inbox.rejected(rejected.by, rejected.reason);
     }

@@ -115,6 +115,16 @@ impl Inbox {
         self.target.unreachable(peer);
     }
 
+    /// Reports that the process of `peer` has probably ended. If it was the leader, this replica
+    /// starts an election within milliseconds instead of waiting for the election timeout.
+    ///
+    /// Call this method when the peer's connection has closed *and* a new one is refused. A
+    /// timeout, a failed lookup or a full queue is no evidence of a crash. False reports never
+    /// affect safety, but cause a needless election if a majority makes them.
+    pub fn crashed(&self, peer: ReplicaId) {
+        self.target.crashed(peer);
+    }
+
     /// Reports that the peer `by` has rejected a connection from this replica. While this replica
     /// has no leader, its status and errors include the reason.
     pub fn rejected(&self, by: ReplicaId, reason: impl Into<Arc<str>>) {
@@ -162,6 +172,9 @@ impl fmt::Debug for Inbox {
 pub(crate) trait Deliver: Send + Sync {
     fn message(&self, message: Box<Message>);
     fn unreachable(&self, peer: ReplicaId);
+    fn crashed(&self, peer: ReplicaId) {
+        let _ = peer;
+    }
     fn rejected(&self, rejected: Rejected);
     fn found(&self, id: ReplicaId, address: &str) {
         let _ = (id, address);

@@ -20,7 +20,7 @@ use crate::tls::TLS_ERROR;
 #[derive(Debug)]
 pub(crate) enum HandshakeError {
     /// The connection could not be established or was closed.
-    Io,
+    Io(ErrorKind),
     /// Either side rejected the other.
     Refused(Reason),
     /// A different replica listens at the address. Contains its rejection message.
@@ -31,7 +31,7 @@ impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             TLS_ERROR => Self::Refused(Reason::Tls(error.to_string())),
-            _ => Self::Io,
+            kind => Self::Io(kind),
         }
     }
 }
@@ -62,7 +62,7 @@ impl Attempt {
         // Create the TLS session first, because the first bytes must be sent immediately after
         // connecting.
         let session = shared.tls.as_ref().map(|tls| tls.dial(name)).transpose()?;
-        let stream = Stream::connect(target, shared.options.stall_timeout)?;
+        let stream = Stream::connect(target)?;
         Ok(Self {
             target,
             dialed: Dialed { stream, session },
@@ -119,7 +119,7 @@ fn read_answer(
         // Do not read past the end of the answer.
         let mut room = vec![0; bytes - read.len()];
         match channel.read(&mut room) {
-            Ok(0) => return Err(HandshakeError::Io),
+            Ok(0) => return Err(HandshakeError::Io(ErrorKind::ConnectionReset)),
             Ok(count) => read.extend_from_slice(&room[..count]),
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::attempt::HandshakeError;
 use crate::hello::{Answer, Greeting, Purpose};
@@ -15,15 +15,18 @@ use crate::shared::{Shared, lock};
 use crate::{Answered, Reason, Refusal};
 
 /// Returns a non-blocking connection to the link's peer that is ready for frames. On failure,
-/// returns the rejection from the first address that responded, if any.
-pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, Option<Refusal>> {
+/// returns the rejection from the first address that responded, or else the last error.
+pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, DialError> {
     link.begins_to_dial();
     let addresses = lock(&shared.addresses).clone();
-    let mut refused = None;
+    let (mut refused, mut last_error) = (None, io::ErrorKind::AddrNotAvailable.into());
     let found = addresses.find(link.peer, |address| {
         let (answered, refusal) = match dial_address(link, shared, address) {
             Ok(connection) => return Answered::Wanted(connection),
-            Err(DialError::Unreachable) => return Answered::Nobody,
+            Err(DialError::Unreachable(error)) => {
+                last_error = error;
+                return Answered::Nobody;
+            }
             Err(DialError::Refused(refusal)) => (Answered::Nobody, refusal),
             Err(DialError::Another(refusal)) => (Answered::Another, refusal),
         };
@@ -31,14 +34,16 @@ pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, Option<Re
         refused.get_or_insert(Refusal { address, ..refusal });
         answered
     });
-    let (connection, address) = found.ok_or(refused)?;
+    let (connection, address) =
+        found.ok_or(refused.map_or(DialError::Unreachable(last_error), DialError::Refused))?;
     shared.handler.found(link.peer, &address);
     Ok(connection)
 }
 
 /// Dials every socket address that `address` resolves to.
 fn dial_address(link: &Link, shared: &Shared, address: &str) -> Result<Connection, DialError> {
-    let targets = resolve(link, address)?;
+    let targets = resolve(address, || link.must_stop_dialing())
+        .map_err(|error| io::Error::other(format!("cannot resolve {address}: {error}")))?;
     let greeting = Greeting {
         who: shared.me,
         wanted: link.peer,
@@ -57,7 +62,7 @@ fn dial_address(link: &Link, shared: &Shared, address: &str) -> Result<Connectio
 
 /// Resolves `address`, which happens on every dial. The lookup runs on its own thread because it
 /// cannot be interrupted and must not delay shutdown.
-fn resolve(link: &Link, address: &str) -> io::Result<Vec<SocketAddr>> {
+fn resolve(address: &str, is_cancelled: impl Fn() -> bool) -> io::Result<Vec<SocketAddr>> {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
     }
@@ -72,7 +77,7 @@ fn resolve(link: &Link, address: &str) -> io::Result<Vec<SocketAddr>> {
     loop {
         match answered.recv_timeout(Duration::from_millis(50)) {
             Ok(found) => return found,
-            Err(mpsc::RecvTimeoutError::Timeout) if !link.must_stop_dialing() => {}
+            Err(mpsc::RecvTimeoutError::Timeout) if !is_cancelled() => {}
             Err(_) => return Err(io::ErrorKind::TimedOut.into()),
         }
     }
@@ -90,7 +95,9 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
     let greeting = Greeting::of_unknown_peer(shared.me.replica, Purpose::Identify);
     let others = lock(&shared.addresses).of_others([link.peer, shared.me.replica]);
     for address in others.iter().take_while(|_| !link.is_called()) {
-        let targets = resolve(link, address).unwrap_or_default();
+        let deadline = Instant::now() + LIMITS.connect;
+        let targets =
+            resolve(address, || link.is_called() || Instant::now() >= deadline).unwrap_or_default();
         let race = Race::new(link, shared, &greeting, address, targets);
         // Members that do not respond are skipped.
         let _ = race.run(LIMITS, |answer| {

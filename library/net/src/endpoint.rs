@@ -179,14 +179,13 @@ impl Tcp {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
-        shared.note_sent(&peer);
         shared.handler.sent(to, bytes.len());
         let frame = Frame {
             bytes,
             pipelined,
             begun: false,
         };
-        shared.count_dropped(link.send(frame));
+        shared.count_dropped(link.enter_term(message.term) + link.send(frame));
     }
 
     /// Adds a peer or updates its address. Changing the address replaces the peer's connections.

@@ -100,11 +100,12 @@ impl Inbound {
         lock(&self.connections).remove(&number);
     }
 
-    /// Returns whether `peer` has an inbound connection.
+    /// Returns whether `peer` has an inbound connection. One for snapshots does not count, because
+    /// the peer may have abandoned it without replacing it.
     pub(crate) fn has_connection_from(&self, peer: ReplicaId) -> bool {
         let connections = lock(&self.connections);
         let mut senders = connections.values().filter_map(|one| one.sender);
-        senders.any(|(sender, _)| sender == peer)
+        senders.any(|(sender, class)| sender == peer && class != Class::Snapshot)
     }
 
     pub(crate) fn close_peer(&self, peer: ReplicaId) {

@@ -16,6 +16,7 @@
 //!   for that peer are dropped and the peer is reported as unreachable, because losing one append
 //!   from the middle of a pipeline is more expensive than losing all of them.
 //! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs.
+//! - **Keepalives** check each connection end to end (`keepalive.rs`).
 //! - **The handshake** identifies both sides. Unknown peers are rejected, and both sides report the
 //!   reason.
 //! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
@@ -49,6 +50,7 @@ pub mod fuzzing;
 mod handshakes;
 mod hello;
 mod inbound;
+mod keepalive;
 mod link;
 mod options;
 mod peers;
@@ -56,7 +58,6 @@ mod platform;
 mod race;
 mod reader;
 mod shared;
-mod silence;
 mod stream;
 #[cfg(feature = "tls")]
 mod tls;

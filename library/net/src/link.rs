@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
@@ -47,6 +48,8 @@ pub(crate) struct Link {
     pub class: Class,
     pub waker: Waker,
     max_queue_bytes: usize,
+    /// The highest term of any message.
+    term: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -86,6 +89,7 @@ impl Link {
             class,
             waker: Waker::new()?,
             max_queue_bytes,
+            term: AtomicU64::new(0),
             state: Mutex::new(State {
                 connection: None,
                 queueing: true,
@@ -98,6 +102,15 @@ impl Link {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Drops the queued appends of earlier terms, which would delay a new leader on a slow link.
+    /// Returns their number.
+    pub(crate) fn enter_term(&self, term: u64) -> u64 {
+        if self.term.fetch_max(term, Ordering::Relaxed) >= term {
+            return 0;
+        }
+        self.state().discard(|it| it.pipelined && !it.begun)
     }
 
     /// Writes or queues a frame without blocking. Returns the number of dropped frames.
@@ -174,15 +187,6 @@ impl Link {
             state.signals.redial = true;
             // Subsequent frames are intended for the new address.
             (state.connection, state.queueing) = (None, true);
-            self.waker.wake();
-        }
-    }
-
-    /// Replaces the connection, if there is one.
-    pub(crate) fn reconnect(&self) {
-        let mut state = self.state();
-        if state.connection.take().is_some() {
-            (state.signals.broken, state.queueing) = (true, true);
             self.waker.wake();
         }
     }
@@ -353,6 +357,15 @@ mod tests {
         assert_eq!(link.disconnected(), 1);
         let left: Vec<usize> = link.state().queue.iter().map(|it| it.bytes.len()).collect();
         assert_eq!(left, [100]);
+    }
+
+    #[test]
+    fn new_term_drops_queued_appends() {
+        let link = Link::new(ReplicaId(2), Class::Bulk, 1000).unwrap();
+        link.enter_term(1);
+        link.send(frame(400, true));
+        link.send(frame(100, false));
+        assert_eq!([1, 2].map(|term| link.enter_term(term)), [0, 1]);
     }
 
     /// Losing one append from the middle of a pipeline makes all later ones useless, so none is

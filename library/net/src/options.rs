@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// Limits and timeouts. The defaults are suitable for a single data centre.
+/// Limits and timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The maximum size of an encoded message, in bytes. Receiving a larger message closes the
@@ -21,7 +21,8 @@ pub struct Options {
     pub frame_timeout: Duration,
     /// The minimum transfer rate of a large frame.
     pub min_frame_bytes_per_second: u32,
-    /// The time after which a connection is replaced if the peer's host acknowledges no data.
+    /// The time after which a connection is replaced if the peer acknowledges no data. It grows
+    /// with the duration of the handshake. All replicas must use similar values.
     pub stall_timeout: Duration,
     /// The backoff after the first failed dial. It doubles with each further failure, and has a
     /// random jitter of 25%.

@@ -116,7 +116,6 @@ impl Shared {
             urgent: open(Class::Urgent)?,
             bulk: open(Class::Bulk)?,
             snapshots: open(Class::Snapshot)?,
-            silence: Arc::default(),
         };
         for link in peer.links().map(Arc::clone) {
             if let Err(error) = self.spawn_writer(link) {

@@ -6,9 +6,6 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-/// Whether [`set_user_timeout`] has an effect. If not, `silence.rs` detects vanished peers.
-pub(crate) const HAS_USER_TIMEOUT: bool = cfg!(target_os = "linux");
-
 /// The longest wait for a socket that another thread may shut down. Windows does not guarantee that
 /// a shutdown ends the wait.
 pub(crate) const SHUTDOWN_CHECK_INTERVAL: Duration = if cfg!(windows) {
@@ -22,17 +19,6 @@ pub(crate) const SHUTDOWN_CHECK_INTERVAL: Duration = if cfg!(windows) {
 pub(crate) const SEND_FLAGS: c_int = rustix::net::SendFlags::NOSIGNAL.bits() as c_int;
 #[cfg(not(target_os = "linux"))]
 pub(crate) const SEND_FLAGS: c_int = 0;
-
-/// Makes the connection fail if sent data remains unacknowledged for `timeout`.
-#[cfg(target_os = "linux")]
-pub(crate) fn set_user_timeout(socket: &Socket, timeout: Duration) -> io::Result<()> {
-    socket.set_tcp_user_timeout(Some(timeout))
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn set_user_timeout(_socket: &Socket, _timeout: Duration) -> io::Result<()> {
-    Ok(())
-}
 
 /// Returns a sender and a receiver that are connected to each other.
 #[cfg(unix)]

@@ -5,7 +5,7 @@
 //! started alongside the stalled ones, and the first to be accepted wins. If a name resolves to
 //! several addresses, they are tried in round-robin order.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::mem;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use crate::{Options, Reason, Refusal, Side};
 #[derive(Debug)]
 pub(crate) enum DialError {
     /// No replica responded, or the link stopped dialing.
-    Unreachable,
+    Unreachable(io::Error),
     /// The remote replica rejected the connection.
     Refused(Refusal),
     /// The remote replica is not the expected one.
@@ -28,8 +28,8 @@ pub(crate) enum DialError {
 }
 
 impl From<io::Error> for DialError {
-    fn from(_: io::Error) -> Self {
-        Self::Unreachable
+    fn from(error: io::Error) -> Self {
+        Self::Unreachable(error)
     }
 }
 
@@ -87,7 +87,7 @@ impl<'a> Race<'a> {
             begun: 0,
             next: Instant::now(),
             interval: shared.options.attempt_interval,
-            error: DialError::Unreachable,
+            error: DialError::Unreachable(ErrorKind::AddrNotAvailable.into()),
         }
     }
 
@@ -112,7 +112,7 @@ impl<'a> Race<'a> {
                 }
             }
             if self.link.must_stop_dialing() {
-                return Err(DialError::Unreachable);
+                return Err(DialError::Unreachable(ErrorKind::Interrupted.into()));
             }
             let limit = match self.connected() {
                 Some(_) => limits.handshake,
@@ -128,7 +128,7 @@ impl<'a> Race<'a> {
 
     /// Returns the start time of the next attempt, if any.
     fn next(&self) -> Option<Instant> {
-        let is_answered = !matches!(self.error, DialError::Unreachable);
+        let is_answered = !matches!(self.error, DialError::Unreachable(_));
         match (self.attempts.is_empty(), self.begun < self.targets.len()) {
             (true, true) => Some(Instant::now()),
             (true, false) => None,
@@ -165,9 +165,9 @@ impl<'a> Race<'a> {
     }
 
     fn failed(&mut self, target: SocketAddr, error: HandshakeError) {
-        if matches!(self.error, DialError::Unreachable) {
+        if matches!(self.error, DialError::Unreachable(_)) {
             self.error = match error {
-                HandshakeError::Io => DialError::Unreachable,
+                HandshakeError::Io(kind) => DialError::Unreachable(kind.into()),
                 HandshakeError::Refused(reason) => DialError::Refused(self.refusal(target, reason)),
                 HandshakeError::Another(text) => {
                     DialError::Another(self.refusal(target, Reason::ByPeer(text)))
@@ -192,7 +192,8 @@ impl<'a> Race<'a> {
     /// Returns the error to report after a timeout.
     fn given_up(self) -> DialError {
         match (&self.error, self.connected()) {
-            (DialError::Unreachable, Some(silent)) => {
+            (DialError::Unreachable(_), None) => DialError::Unreachable(ErrorKind::TimedOut.into()),
+            (DialError::Unreachable(_), Some(silent)) => {
                 DialError::Refused(self.refusal(silent.target, Reason::Unfinished))
             }
             _ => self.error,

@@ -13,6 +13,7 @@ use crate::handshakes::Handshake;
 use crate::hello::{
     Answer, Greeting, HEAD_BYTES, Purpose, check_body, check_version, greeting_head,
 };
+use crate::keepalive::Acknowledging;
 use crate::link::Link;
 use crate::shared::{Shared, lock};
 use crate::stream::Stream;
@@ -103,13 +104,16 @@ fn serve(
     if !welcome(stream, &mut channel, shared) {
         return;
     }
-    if let Some(peer_links) = shared.peer(peer) {
-        peer_links.each(Link::dial_now);
-    }
+    let dial_now = || shared.peer(peer).map(|links| links.each(Link::dial_now));
+    dial_now();
+    let mut channel = Acknowledging::new(channel, shared.options.stall_timeout);
     if let End::Fault(reason) = read_frames(number, &mut channel, shared, peer) {
         shared.faults.fetch_add(1, Ordering::Relaxed);
         refuse(stream, shared, Some(peer), reason);
     }
+    // The next dial shows whether the peer has crashed.
+    shared.inbound.ended(number);
+    dial_now();
 }
 
 /// Serves the requests on a connection sequentially.
@@ -168,6 +172,10 @@ fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared, peer: Repl
     let mut is_used = false;
     loop {
         let message = match frames.next(channel) {
+            Ok(keepalive) if keepalive.is_empty() => {
+                shared.inbound.is_used(number);
+                continue;
+            }
             Ok(payload) => {
                 let bytes = frame::HEADER_BYTES + payload.len();
                 shared.handler.received(peer, bytes);
@@ -181,7 +189,6 @@ fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared, peer: Repl
                     is_used = true;
                     shared.inbound.is_used(number);
                 }
-                shared.note_received(peer);
                 shared.handler.deliver(message);
             }
             Ok(Message { from, to, .. }) => return End::Fault(Reason::Astray { from, to }),

@@ -1,6 +1,7 @@
 //! The state shared by all threads of an endpoint.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::thread::JoinHandle;
@@ -12,8 +13,6 @@ use little_raft_core::{Message, ReplicaId};
 
 use crate::inbound::Inbound;
 use crate::link::Link;
-use crate::platform::HAS_USER_TIMEOUT;
-use crate::silence::Silence;
 use crate::wake::Waker;
 use crate::{Addresses, Hello, Options, Refusal, Tls};
 
@@ -32,6 +31,17 @@ pub trait Handler: Send + Sync + 'static {
     /// Reports that recent messages to `peer` may have been lost. Called repeatedly while the peer
     /// is unreachable.
     fn unreachable(&self, peer: ReplicaId);
+
+    /// Reports that `peer` has closed all its connections and that its host refuses new ones, so
+    /// its process has probably ended. Called repeatedly while that is the case.
+    fn crashed(&self, peer: ReplicaId) {
+        let _ = peer;
+    }
+
+    /// Reports why a connection to `peer` was lost or could not be established.
+    fn disconnected(&self, peer: ReplicaId, error: &io::Error) {
+        let _ = (peer, error);
+    }
 
     /// Reports the size of a message that is about to be sent to a peer.
     fn sent(&self, to: ReplicaId, bytes: usize) {
@@ -110,7 +120,6 @@ pub(crate) struct Peer {
     pub urgent: Arc<Link>,
     pub bulk: Arc<Link>,
     pub snapshots: Arc<Link>,
-    pub silence: Arc<Mutex<Silence>>,
 }
 
 impl Peer {
@@ -142,20 +151,6 @@ impl Shared {
 
     pub(crate) fn peer(&self, id: ReplicaId) -> Option<Peer> {
         self.peers().get(&id).cloned()
-    }
-
-    /// Records a sent message, and replaces the connections to a peer that has stopped responding.
-    pub(crate) fn note_sent(&self, peer: &Peer) {
-        let timeout = self.options.stall_timeout;
-        if !HAS_USER_TIMEOUT && lock(&peer.silence).sent(Instant::now(), timeout) {
-            peer.each(Link::reconnect);
-        }
-    }
-
-    pub(crate) fn note_received(&self, from: ReplicaId) {
-        if let Some(peer) = (!HAS_USER_TIMEOUT).then(|| self.peer(from)).flatten() {
-            lock(&peer.silence).received();
-        }
     }
 
     pub(crate) fn count_dropped(&self, count: u64) {

@@ -15,7 +15,7 @@ use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::{Errno, ioctl_fionread};
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 
-use crate::platform::{SEND_FLAGS, SHUTDOWN_CHECK_INTERVAL, set_user_timeout};
+use crate::platform::{SEND_FLAGS, SHUTDOWN_CHECK_INTERVAL};
 use crate::wake::poll;
 
 /// The idle time before the first keepalive probe, and the interval between probes.
@@ -37,11 +37,9 @@ impl Stream {
         Self::configure(stream.into())
     }
 
-    /// Starts connecting to `target`. The connection fails if the peer's host does not acknowledge
-    /// data within `stall_timeout`, on platforms that support this.
-    pub(crate) fn connect(target: SocketAddr, stall_timeout: Duration) -> io::Result<Self> {
+    /// Starts connecting to `target`.
+    pub(crate) fn connect(target: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(target), Type::STREAM, None)?;
-        set_user_timeout(&socket, stall_timeout)?;
         let stream = Self::configure(socket)?;
         match stream.socket.connect(&target.into()) {
             Err(error) if !is_in_progress(&error) => Err(error),
@@ -52,8 +50,7 @@ impl Stream {
     fn configure(socket: Socket) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         socket.set_tcp_nodelay(true)?;
-        // A connection can be idle for days. If a firewall dropped it in the meantime, the first
-        // vote request after a leader failure would be lost.
+        // This releases the thread of an accepted connection whose dialer has vanished.
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
         socket.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))?;
         Ok(Self {
@@ -96,6 +93,11 @@ impl Stream {
 
     pub(crate) fn set_write_timeout(&self, timeout: Duration) {
         self.write_timeout.set(timeout);
+    }
+
+    /// Prevents the operating system from retransmitting stale data after the socket is closed.
+    pub(crate) fn discard_unsent_data(&self) -> io::Result<()> {
+        self.socket.set_linger(Some(Duration::ZERO))
     }
 
     /// Closes the connection, and ends any read or write on another thread.

@@ -194,7 +194,7 @@ impl Tls {
             .map_err(unusable)?
             .with_client_cert_verifier(trust.in_clients().map_err(unusable)?);
         let mut config = builder.with_single_cert(own, key).map_err(unusable)?;
-        // A dialer treats any data after the handshake as the end of the connection.
+        // A caller treats unsolicited data as the end of the connection.
         config.send_tls13_tickets = 0;
         Ok(config)
     }
@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     /// A session updates its keys after several million messages. The acceptor must not respond,
-    /// because the dialer would treat the response as the end of the connection.
+    /// because a caller would treat the response as the end of the connection.
     #[test]
     fn key_update_needs_no_response() {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);

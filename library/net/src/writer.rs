@@ -11,7 +11,9 @@ use little_raft_core::message::Class;
 use rustix::event::PollFlags;
 
 use crate::dial::{ask_others, dial};
+use crate::keepalive::Keepalive;
 use crate::link::{Connection, Link, Signals};
+use crate::race::DialError;
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{Options, Reason, Refusal, Side};
@@ -23,19 +25,29 @@ const ASKS_EVERY: u32 = 10;
 pub(crate) fn run(link: &Link, shared: &Shared) {
     let mut backoff = Backoff::new(&shared.options);
     while wait_for_work(link, shared) {
+        let began = Instant::now();
         match dial(link, shared) {
             Ok(connection) => {
                 let made = Instant::now();
-                serve(link, shared, connection);
+                // Retransmissions take longer on a link whose handshake was slow.
+                let timeout = shared.options.stall_timeout
+                    + 2 * (made - began).min(shared.options.handshake_timeout);
+                if let Err(error) = serve(link, shared, connection, Keepalive::new(timeout)) {
+                    report_error(link, shared, &error);
+                }
                 shared.count_dropped(link.disconnected());
                 backoff.ended_after(made.elapsed());
             }
-            Err(refusal) => {
+            Err(error) => {
                 shared.count_dropped(link.clear_queue());
                 backoff.failed();
-                if let Some(refusal) = refusal {
-                    backoff.refused();
-                    shared.refuse(refusal);
+                match error {
+                    DialError::Unreachable(_) if link.must_stop_dialing() => {}
+                    DialError::Unreachable(error) => report_failed_dial(link, shared, &error),
+                    DialError::Refused(refusal) | DialError::Another(refusal) => {
+                        backoff.refused();
+                        shared.refuse(refusal);
+                    }
                 }
                 if link.class == Class::Urgent && backoff.failures % ASKS_EVERY == 2 {
                     ask_others(link, shared);
@@ -52,6 +64,23 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
         if !pause(link, shared, backoff.next()) {
             return;
         }
+    }
+}
+
+/// Only a refused connection indicates a crash. A reset, a timeout or a failed lookup may be caused
+/// by the network, and so may a refusal while the peer's own connections are open.
+fn report_failed_dial(link: &Link, shared: &Shared, error: &io::Error) {
+    let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+    if is_refused && !shared.inbound.has_connection_from(link.peer) {
+        shared.handler.crashed(link.peer);
+    }
+    report_error(link, shared, error);
+}
+
+/// A snapshot connection is not reported, because it is not replaced until it is needed again.
+fn report_error(link: &Link, shared: &Shared, error: &io::Error) {
+    if link.class != Class::Snapshot {
+        shared.handler.disconnected(link.peer, error);
     }
 }
 
@@ -110,59 +139,35 @@ fn report(link: &Link, shared: &Shared, signals: Signals) {
     }
 }
 
-/// Writes queued frames until the connection is closed or obsolete.
-fn serve(link: &Link, shared: &Shared, connection: Connection) {
+/// Writes queued frames until the connection fails or is obsolete.
+fn serve(
+    link: &Link,
+    shared: &Shared,
+    connection: Connection,
+    mut keepalive: Keepalive,
+) -> io::Result<()> {
     let stream = Arc::clone(&connection.stream);
     link.connected(connection);
     let mut batch = VecDeque::new();
-    let mut last_progress = Instant::now();
     loop {
-        let was_idle = batch.is_empty();
         let signals = link.take(&mut batch);
         report(link, shared, signals);
-        if signals.stop || signals.redial || signals.broken {
-            return;
+        if signals.stop || signals.redial {
+            return Ok(());
         }
-        if was_idle {
-            last_progress = Instant::now();
+        if signals.broken {
+            return Err(io::ErrorKind::ConnectionReset.into());
         }
+        let timeout = keepalive.poll(link, &stream)?;
+        let mut flags = PollFlags::IN;
         if !batch.is_empty() {
-            match write(&stream, &mut batch) {
-                Ok(0) => {}
-                Ok(_) => {
-                    last_progress = Instant::now();
-                    continue;
-                }
-                Err(_) => return,
+            if write(&stream, &mut batch)? > 0 {
+                continue;
             }
+            flags |= PollFlags::OUT;
         }
-        if !wait(
-            link,
-            &stream,
-            &batch,
-            last_progress + shared.options.stall_timeout,
-        ) {
-            return;
-        }
-    }
-}
-
-/// Waits for more work. Returns `false` if the connection is closed or stalled.
-fn wait(link: &Link, stream: &Stream, batch: &VecDeque<Bytes>, deadline: Instant) -> bool {
-    let (mut flags, mut timeout) = (PollFlags::IN, None);
-    if !batch.is_empty() {
-        flags |= PollFlags::OUT;
-        timeout = Some(deadline.saturating_duration_since(Instant::now()));
-    }
-    if timeout == Some(Duration::ZERO) {
-        return false;
-    }
-    let socket = (stream.as_fd(), flags);
-    match link.waker.wait(Some(socket), timeout) {
-        // The peer never sends on this connection, so incoming data is also a reason to close it.
-        Ok(ready) if ready.intersects(!PollFlags::OUT) => stream.is_idle(),
-        Ok(_) => true,
-        Err(_) => false,
+        link.waker
+            .wait(Some((stream.as_fd(), flags)), Some(timeout))?;
     }
 }
 

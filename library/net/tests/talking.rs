@@ -22,34 +22,6 @@ fn message_and_reply_are_delivered() {
     assert_eq!(one.recorder.wait_messages(1), [read(2, 1, 12)]);
 }
 
-/// On Linux, the kernel detects a vanished peer instead.
-#[cfg(not(target_os = "linux"))]
-#[test]
-fn only_a_silent_peer_is_dialed_again() {
-    let stall_timeout = Duration::from_secs(2);
-    let (one, two) = pair(Options {
-        stall_timeout,
-        ..Options::default()
-    });
-    let is_reported = || one.recorder.with(|record| !record.unreachable.is_empty());
-    let began = std::time::Instant::now();
-    until("the peers have exchanged messages for a while", || {
-        one.tcp.send(ReplicaId(2), read(1, 2, 1));
-        two.tcp.send(ReplicaId(1), read(2, 1, 1));
-        began.elapsed() > stall_timeout * 3 / 2
-    });
-    assert!(!is_reported());
-    until("the silent peer is reported", || {
-        one.tcp.send(ReplicaId(2), read(1, 2, 1));
-        is_reported()
-    });
-    until("a message arrives on the new connection", || {
-        one.tcp.send(ReplicaId(2), read(1, 2, 2));
-        two.recorder
-            .with(|record| record.messages.contains(&read(1, 2, 2)))
-    });
-}
-
 #[test]
 fn names_are_resolved() {
     let (one, two) = (listen(), listen());

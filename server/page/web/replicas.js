@@ -43,7 +43,8 @@ function Row({ replica, leader, part, act }) {
       <td role="cell" class="term">${words.term} ${replica.term}</td>
       <td role="cell" class="log"><${Log} log=${replica.log} part=${part} /></td>
       <td role="cell" class="behind">${follower && lag(words, leader, follower)}</td>
-      <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}</td>
+      <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
+        ${runs && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
       ${act && html`<td role="cell" class="actions"><${Actions} replica=${replica} leader=${leader} act=${act} /></td>`}
     </tr>`;
 }

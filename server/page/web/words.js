@@ -76,6 +76,7 @@ const en = {
   emptyLog: 'empty',
   level: 'up to date',
   roundTrip: time => `round trip ${time}`,
+  electionTimeout: time => `timeout ${time}`,
   stagesTitle: "A write is safe once it is committed",
   stages: { written: 'Written', flushed: 'Synced', committed: 'Committed', applied: 'Applied' },
   stagesWhy: {
@@ -195,6 +196,7 @@ const zh = {
   emptyLog: '空',
   level: '与领导者一致',
   roundTrip: time => `往返 ${time}`,
+  electionTimeout: time => `超时 ${time}`,
   stagesTitle: '写入提交以后才安全',
   stages: { written: '已写入', flushed: '已刷盘', committed: '已提交', applied: '已应用' },
   stagesWhy: {

@@ -242,9 +242,14 @@ impl Node {
     ///
     /// Returns an etcd-compatible status if the change failed or its outcome is unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Membership, Status> {
-        let change = change.within(CHANGE_TIMEOUT);
+        let change = change.within(self.change_timeout());
         let changed = self.replica.change_members(change).await;
         changed.map_err(members_error_status)
+    }
+
+    /// A change of voters takes up to six round trips.
+    fn change_timeout(&self) -> Duration {
+        CHANGE_TIMEOUT.max(3 * self.status().election_timeout)
     }
 
     /// Changes the cluster-wide timeouts.
@@ -253,7 +258,8 @@ impl Node {
     ///
     /// Fails like [`change_members`](Self::change_members).
     pub async fn set_timing(&self, timing: Timing) -> Result<Membership, Status> {
-        let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.replica.set_timing(timing)).await;
+        let changed =
+            tokio::time::timeout(self.change_timeout(), self.replica.set_timing(timing)).await;
         changed
             .unwrap_or(Err(MembersError::Unknown))
             .map_err(members_error_status)

@@ -253,6 +253,7 @@ fn stamp(u: &mut Unstructured<'_>) -> Result<Stamp> {
         number: number(u)?,
         sent: number(u)?,
         round: number(u)?,
+        estimate: number(u)?,
     })
 }
 
@@ -320,11 +321,13 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             number: number(u)?,
             kind: vote_kind(u)?,
             last: position(u)?,
+            sent: number(u)?,
         }),
         1 => Body::RequestVoteReply(RequestVoteReply {
             number: number(u)?,
             kind: vote_kind(u)?,
             granted: u.arbitrary()?,
+            sent: number(u)?,
         }),
         2 => Body::AppendEntries(append(u)?),
         3 => Body::AppendEntriesReply(AppendEntriesReply {

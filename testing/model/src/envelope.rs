@@ -25,7 +25,14 @@ impl Envelope {
             // treated as different.
             reply.applied = 0;
         }
-        let sent = moment(&mut message.body).map_or(0, std::mem::take);
+        // The model chooses which timer fires, so measured delays would only multiply the states.
+match &mut message.body {
+Body::RequestVote(request) => request.sent = u64::MAX,
+Body::AppendEntries(append) => append.stamp.estimate = 0,
+Body::Heartbeat(heartbeat) => heartbeat.stamp.estimate = 0,
+_ => {}
+}
+let sent = moment(&mut message.body).map_or(0, std::mem::take);
         let mut hasher = DefaultHasher::new();
         message.hash(&mut hasher);
         if let Some(there) = moment(&mut message.body) {

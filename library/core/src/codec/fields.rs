@@ -134,7 +134,8 @@ codec_enum! {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
         Query(number, query) = 5, Answer(query, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
-        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15, ApplyPaused(is_paused) = 16, FoundOriginal(peer) = 17
+        HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15, ApplyPaused(is_paused) = 16, FoundOriginal(peer) = 17,
+        Crashed(peer) = 18
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {
@@ -143,7 +144,7 @@ codec_enum! {
         LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11, Duplicate(peer) = 12,
         RolledBack = 13
     }
-    Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1 }
+    Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1, Crash(leader) = 2 }
     VoteRejection as "vote rejection reason" { HasLeader(leader) = 0, StaleLog(last) = 1, StaleTerm = 2, Voted(other) = 3, MayNotVote = 4 }
     StepDown as "step-down reason" {
         Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5, OtherLeader(rival) = 6

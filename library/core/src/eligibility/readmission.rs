@@ -24,8 +24,9 @@ use crate::message::Body;
 use crate::raft::Common;
 use crate::{Change, ChangeError, Message, Position, ReplicaId};
 
-/// The number of election timeouts for which a member must be silent before it is demoted. The
-/// request may come from a copy of a member that is still running.
+/// The number of configured election timeouts for which a member must be silent before it is
+/// demoted, because the request may come from a copy of a member that is still running. The silence
+/// must also last for two effective timeouts.
 pub const DEMOTION_SILENCE: u32 = 10;
 
 impl Common {
@@ -82,9 +83,12 @@ impl Leader {
         id: ReplicaId,
         last: Position,
     ) -> Result<(), ChangeError> {
-        let now = common.now.monotonic;
-        let heard = self.progress.get(&id).map_or(now, |peer| peer.last_contact);
-        if now < heard + u64::from(DEMOTION_SILENCE) * common.config.timing.election_nanos() {
+        let minimum = u64::from(DEMOTION_SILENCE) * common.config.timing.election_nanos();
+        let is_active = self.progress.get(&id).is_none_or(|peer| {
+            let effective = peer.timeout(common).max(common.election_timeout());
+            common.now.monotonic < peer.last_contact + minimum.max(2 * effective)
+        });
+        if is_active {
             Err(ChangeError::StillActive(id))
         } else if last > common.log.last() {
             // The cluster has lost entries, and this member may have the last copy.

@@ -11,6 +11,7 @@
 use core::cmp::Ordering;
 
 use super::MemberStatus;
+use crate::progress::Progress;
 use crate::raft::Raft;
 use crate::{IgnoreReason, Message, RaftEvent, State, StepDown};
 
@@ -34,7 +35,7 @@ impl Raft {
                     .events
                     .push(RaftEvent::Ignored(rival, IgnoreReason::RolledBack));
                 // The rival may no longer be a member, and would then receive no evidence.
-                common.send_heartbeat(rival);
+                Progress::default().send_heartbeat(common, rival);
             }
             _ => {
                 common

@@ -42,6 +42,7 @@
 //! cut 1->2 bulk              drops only AppendEntries and forwarded proposals
 //! heal                       restores all links
 //! unreachable 1 2            reports to 1 that messages to 2 may have been lost
+//! crashed 1 2                reports to 1 that 2 has probably crashed
 //!
 //! Disks and processes
 //! flushed 1 [first]          completes all pending writes of 1, or only the first
@@ -122,6 +123,7 @@ impl World {
                 self.keeps_lost_entries = Some(id(3));
             }
             "compact" => self.step(id(1), Input::Compact(id(2))),
+            "crashed" => self.step(id(1), Input::Crashed(ReplicaId(id(2)))),
             "unreachable" => self.step(id(1), Input::Unreachable(ReplicaId(id(2)))),
             "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
             "stalled" => self.step(id(1), Input::ApplyStalled(words.word(2) == "yes")),

@@ -40,6 +40,7 @@ impl Any {
             number: self.number(),
             sent: self.number(),
             round: self.number(),
+            estimate: self.number(),
         }
     }
 
@@ -206,11 +207,13 @@ impl Any {
                 number: self.number(),
                 kind: self.vote_kind(),
                 last: self.position(),
+                sent: self.number(),
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 number: self.number(),
                 kind: self.vote_kind(),
                 granted: self.truth(),
+                sent: self.number(),
             }),
             2 => Body::AppendEntries(AppendEntries {
                 stamp: self.stamp(),
@@ -450,6 +453,7 @@ fn message_encoding_is_stable() {
                 number: 0x11,
                 sent: 0x12,
                 round: 0x13,
+                estimate: 0x14,
             },
             prev: Position::new(4, 1),
             committed: 3,
@@ -470,7 +474,7 @@ fn message_encoding_is_stable() {
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
         numbers(&[4, 7]),                    // incarnation, term
         "03".to_owned(),                     // AppendEntries
-        numbers(&[0x11, 0x12, 0x13]),        // number, sent, round
+        numbers(&[0x11, 0x12, 0x13, 0x14]),  // number, sent, round, estimate
         numbers(&[1, 4, 3, 2]),              // prev: term, index; committed; compact_to
         "01000000".to_owned(),               // one entry
         hex(&golden_entry().to_bytes()),

@@ -116,6 +116,7 @@ impl TestReplica {
                         number: vote.number,
                         kind: vote.kind,
                         granted: true,
+                        sent: 0,
                     };
                     replica.receive(2, asked.term, Body::RequestVoteReply(granted));
                 }
@@ -240,6 +241,7 @@ fn acknowledgment_beyond_the_log_is_ignored() {
                 number: 1,
                 sent: replica.now,
                 round: 0,
+                estimate: 0,
             },
             promise: 0,
             is_eligible_to_lead: true,
@@ -362,11 +364,13 @@ impl Any {
                 number,
                 kind: ballots[self.below(3) as usize],
                 last: self.position(raft),
+                sent: 0,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 number,
                 kind: ballots[self.below(3) as usize],
                 granted: self.below(4) > 0,
+                sent: 0,
             }),
             2 | 3 => {
                 let prev = self.position(raft);
@@ -377,6 +381,7 @@ impl Any {
                         number,
                         sent: self.number(1),
                         round: self.number(1),
+                        estimate: 0,
                     },
                     prev,
                     committed: self.number(last),
@@ -393,6 +398,7 @@ impl Any {
                     number,
                     sent: self.number(1),
                     round: self.number(1),
+                    estimate: 0,
                 },
                 promise: self.number(0),
                 is_eligible_to_lead: true,
@@ -434,6 +440,7 @@ impl Any {
                         number,
                         sent: self.number(1),
                         round: self.number(1),
+                        estimate: 0,
                     },
                     committed: self.number(last),
                 }),

@@ -122,6 +122,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
                 number: vote.number,
                 kind: vote.kind,
                 granted: true,
+                sent: 0,
             }),
             ..message.clone()
         };
@@ -485,6 +486,7 @@ fn election_timeout_doubles_without_a_leader() {
             number: term,
             kind: VoteKind::Vote,
             last: Position::new(1, 1),
+            sent: 0,
         };
         raft.step(
             now,

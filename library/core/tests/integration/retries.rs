@@ -62,6 +62,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
             number: vote.number,
             kind: vote.kind,
             granted: true,
+            sent: 0,
         }),
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,

@@ -60,7 +60,10 @@ pub struct Engine<M: RawStateMachine> {
     queries: LeaderQueries,
     changes: Changes,
     transfers: Vec<TransferRequest>,
+    /// The deadlines that callers have chosen.
     deadlines: Deadlines,
+    /// The other deadlines, which are extended while the network is slow.
+    default_deadlines: Deadlines,
     /// Generates request numbers for everything except user commands: leader queries, membership
     /// changes and internal entries.
     numbers: NumberGenerator,
@@ -146,7 +149,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub fn deadline(&self) -> Option<u64> {
         let deadlines = [
             self.raft.deadline(),
-            self.deadlines.earliest(),
+            self.next_expiry(),
             self.proposals.send_at(&self.raft),
             self.changes.send_at(&self.raft),
             self.queries.repeat_at(),

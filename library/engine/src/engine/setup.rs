@@ -37,6 +37,7 @@ impl<M: RawStateMachine> Engine<M> {
             changes: Changes::default(),
             transfers: Vec::new(),
             deadlines: Deadlines::default(),
+            default_deadlines: Deadlines::default(),
             numbers,
             leadership: (0, None),
             leader_timers: None,

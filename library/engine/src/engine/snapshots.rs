@@ -86,6 +86,10 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     pub(super) fn handle_snapshot_read(&mut self, now: Now, to: ReplicaId, reading: SnapshotRead) {
+        if let SnapshotRead::Found(reader) = &reading {
+            self.events
+                .add(Event::SendingSnapshot(to, reader.label.base().position));
+        }
         let election = self.election_nanos();
         let sender = &mut self.snapshot_sender;
         sender.handle_snapshot_read(now.monotonic, election, to, reading);
@@ -123,7 +127,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.outputs.apply.push(ApplyWork::Install(base));
     }
 
-    pub(super) fn election_nanos(&self) -> u64 {
-        self.raft.config().timing.election.as_nanos() as u64
+    fn election_nanos(&self) -> u64 {
+        self.raft.election_timeout().as_nanos() as u64
     }
 }

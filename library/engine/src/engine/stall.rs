@@ -56,6 +56,11 @@ impl<M: RawStateMachine> Engine<M> {
         self.stall.is_encoding = is_encoding;
     }
 
+    /// Stalls do not depend on the network, so their limits ignore the effective election timeout.
+    fn configured_timeout(&self) -> u64 {
+        self.raft.config().timing.election.as_nanos() as u64
+    }
+
     /// Restarts the stall timer, because the applier has made progress or is no longer idle.
     pub(super) fn restart_stall_timer(&mut self, now: Now) {
         self.stall.work = (self.applying > self.applied.index).then_some(Work {
@@ -74,7 +79,7 @@ impl<M: RawStateMachine> Engine<M> {
         } else if now.monotonic < self.stall.not_encoding_at + ENCODING_MAX {
             self.restart_stall_timer(now);
         }
-        let limit = STALL_TIMEOUTS * self.election_nanos();
+        let limit = STALL_TIMEOUTS * self.configured_timeout();
         let work = self.stall.work.as_ref();
         let is_stalled = work.is_some_and(|work| now.monotonic >= work.since + limit);
         if mem::replace(&mut self.stall.is_reported, is_stalled) != is_stalled {
@@ -90,7 +95,7 @@ impl<M: RawStateMachine> Engine<M> {
         from: ReplicaId,
         reply: &AppendEntriesReply,
     ) {
-        let election = self.election_nanos();
+        let election = self.configured_timeout();
         let Some(work) = self
             .stall
             .work

@@ -17,6 +17,9 @@ use crate::requests::completions::Completions;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
 
+/// The number of election timeouts that a failover with one split vote can take.
+const FAILOVER_TIMEOUTS: u32 = 5;
+
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
         if self.awaits_readmission {
@@ -28,9 +31,11 @@ impl<M: RawStateMachine> Engine<M> {
             let reject = move || submission.waiter.fail(ProposeError::Busy);
             return self.outputs.ended.add(reject);
         }
-        let deadline = after(now, timeout);
-        self.deadlines
-            .add(deadline, submission.waiter.wait().expirable());
+        let deadlines = match submission.within {
+            Some(_) => &mut self.deadlines,
+            None => &mut self.default_deadlines,
+        };
+        deadlines.add(after(now, timeout), submission.waiter.wait().expirable());
         if let Some(submitted_at) = submission.submitted_at {
             self.events.stages.accepted(now.monotonic, submitted_at);
         }
@@ -67,7 +72,7 @@ impl<M: RawStateMachine> Engine<M> {
             return self.reject_read(task);
         }
         // The deadline still applies after the read has been passed to a busy applier.
-        self.deadlines
+        self.default_deadlines
             .add(after(now, self.config.timeout), task.wait().expirable());
         let Some(index) = index else {
             return self.reads.add(task);
@@ -108,7 +113,7 @@ impl<M: RawStateMachine> Engine<M> {
             let error = ReadError::Busy;
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
-        self.deadlines
+        self.default_deadlines
             .add(after(now, self.config.timeout), answer.expirable());
         let number = self.numbers.take();
         self.queries
@@ -147,7 +152,14 @@ impl<M: RawStateMachine> Engine<M> {
             let outcome = Err(TransferError::NotLeader { leader });
             return self.outputs.ended.add(move || request.answer.send(outcome));
         }
-        let end = after(now, 2 * self.raft.config().timing.election);
+        let targets = self
+            .raft
+            .followers()
+            .filter(|it| request.to.is_none_or(|to| to == it.id));
+        let timeout = targets
+            .map(|it| it.election_timeout)
+            .fold(self.raft.election_timeout(), Duration::max);
+        let end = after(now, 2 * timeout);
         self.deadlines.add(end, request.answer.expirable());
         self.raft.step(now, Input::TransferLeadership(request.to));
         self.transfers.push(request);
@@ -171,9 +183,24 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
+    /// Returns the time at which the next request expires.
+    pub(super) fn next_expiry(&self) -> Option<u64> {
+        let default = self
+            .default_deadlines
+            .earliest()
+            .map(|at| at.saturating_add(self.extension()));
+        default.into_iter().chain(self.deadlines.earliest()).min()
+    }
+
+    /// Returns how much longer than usual a failover would take, in nanoseconds.
+    fn extension(&self) -> u64 {
+        let increase = self.raft.election_timeout() - self.raft.config().timing.election;
+        (FAILOVER_TIMEOUTS * increase).as_nanos() as u64
+    }
+
     /// Fails each expired request with its timeout error.
     pub(super) fn expire(&mut self, now: Now) {
-        if !crate::is_due(self.deadlines.earliest(), now) {
+        if !crate::is_due(self.next_expiry(), now) {
             return;
         }
         let rejected = self.rejected.as_ref();
@@ -183,9 +210,10 @@ impl<M: RawStateMachine> Engine<M> {
             self.reads
                 .explain_no_leader(&ReadError::no_leader(rejected));
         }
-        if self
-            .deadlines
-            .expire(now.monotonic, &mut self.outputs.ended)
+        let extended = now.monotonic.saturating_sub(self.extension());
+        let ended = &mut self.outputs.ended;
+        if self.deadlines.expire(now.monotonic, ended)
+            | self.default_deadlines.expire(extended, ended)
         {
             self.proposals.forget_expired();
             self.reads.forget_expired();

@@ -66,7 +66,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn report_version_if_due(&mut self, now: Now) {
         let next = self.next_version_report();
         if let Some((report, _)) = next.filter(|(_, at)| *at <= now.monotonic) {
-            self.versions.proposed = Some((report, after(now, self.raft.config().timing.election)));
+            self.versions.proposed = Some((report, after(now, self.raft.election_timeout())));
             let command = VersionCommand::Report(report);
             self.propose_internal(now, EntryKind::Version, command.to_bytes());
         }

@@ -27,6 +27,8 @@ pub enum Event {
     Members(Membership),
     /// A snapshot of the state at this position was saved.
     SnapshotTaken(Position),
+    /// This leader has started to send the snapshot at the given position to the given replica.
+    SendingSnapshot(ReplicaId, Position),
     /// A snapshot was sent to the given replica, which has installed it.
     SnapshotSent(ReplicaId),
     /// A complete snapshot at the given position was received from the given replica.
@@ -67,6 +69,13 @@ pub enum Event {
     /// Messages to the given replica may have been lost. The event repeats for as long as that
     /// replica is unreachable.
     Unreachable(ReplicaId),
+    /// The TCP transport has lost or cannot establish a connection to the given replica, for the
+    /// given reason. The event occurs at most once per minute for each replica.
+    Disconnected(ReplicaId, Arc<str>),
+    /// The TCP transport has connected to a replica that was reported as disconnected.
+    Reconnected(ReplicaId),
+    /// The given follower responds, but has stored no new data for five election timeouts.
+    FollowerStalled(ReplicaId),
     /// The replica is stopping.
     Stopped(StopReason),
 }
@@ -191,6 +200,8 @@ impl Observer {
             }
             Event::ApplyStalled { .. }
             | Event::DiskFull
+            | Event::FollowerStalled(_)
+            | Event::Disconnected(..)
             | Event::Healing(_)
             | Event::Warning(_) => {
                 tracing::warn!(%id, "{event}")

@@ -19,6 +19,7 @@ impl Display for Event {
                 write!(f, "updated the membership: {members}")
             }
             Self::SnapshotTaken(at) => write!(f, "saved a snapshot at {at}"),
+            Self::SendingSnapshot(to, at) => write!(f, "sending the snapshot at {at} to {to}"),
             Self::SnapshotSent(to) => write!(f, "sent a snapshot to {to}"),
             Self::SnapshotReceived(from, at) => {
                 write!(f, "received a snapshot at {at} from {from}")
@@ -45,6 +46,13 @@ impl Display for Event {
             Self::Sent(to, bytes) => write!(f, "sent {bytes} bytes to {to}"),
             Self::Received(from, bytes) => write!(f, "received {bytes} bytes from {from}"),
             Self::Unreachable(to) => write!(f, "cannot reach {to}"),
+            Self::Disconnected(to, reason) => write!(f, "no connection to {to}: {reason}"),
+            Self::Reconnected(to) => write!(f, "connected to {to}"),
+            Self::FollowerStalled(id) => write!(
+                f,
+                "replica {id} responds to heartbeats but stores no entries; check its disk, and \
+                 whether the network drops large packets (MTU)"
+            ),
             Self::Stopped(reason) => write!(f, "the replica is stopping: {reason}"),
         }
     }
@@ -105,6 +113,10 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             write!(f, "started an election: leadership transfer from {leader}")
         }
+        RaftEvent::Campaigns(Campaign::Crash(leader)) => write!(
+            f,
+            "started an election: leader {leader} has closed its connections and refuses new ones"
+        ),
         RaftEvent::VoteRejected(candidate, reason) => vote_rejected(*candidate, *reason, f),
         RaftEvent::SteppedDown(reason) => f.write_str(match reason {
             StepDown::Transferred(to) => {

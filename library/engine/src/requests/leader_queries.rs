@@ -48,7 +48,7 @@ impl LeaderQueries {
         answer: Answer<Bytes, ReadError>,
     ) {
         if self.asked.is_empty() {
-            self.repeat_at = after(now, raft.config().timing.election);
+            self.repeat_at = after(now, raft.election_timeout());
         }
         raft.step(now, Input::Query(number, query.clone()));
         answer.set_timeout_error(ReadError::NoLeader);
@@ -58,7 +58,7 @@ impl LeaderQueries {
 
     /// Resends all pending queries.
     pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
-        self.repeat_at = after(now, raft.config().timing.election);
+        self.repeat_at = after(now, raft.election_timeout());
         for (number, (query, _)) in &self.asked {
             raft.step(now, Input::Query(*number, query.clone()));
         }

@@ -174,7 +174,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Passes a proposal to the Raft core as the successor of the last attempt, and returns its
     /// number.
     fn propose(&mut self, now: Now, raft: &mut RecordedRaft, mut proposal: Proposal) -> u64 {
-        self.noop_at = after(now, raft.config().timing.election);
+        self.noop_at = after(now, raft.election_timeout());
         let number = self.numbers.take();
         proposal.after = self.sent.back().map_or(0, |last| last.number);
         raft.step(now, Input::Propose { number, proposal });

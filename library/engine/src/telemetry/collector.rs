@@ -1,7 +1,7 @@
 //! Derives observer events from the inputs and outputs of the Raft core.
 
 use little_raft_core::message::Body;
-use little_raft_core::{Input, Message, Now, Raft, RaftEvent, State};
+use little_raft_core::{Input, Message, Now, Raft, RaftEvent, ReplicaId, State};
 
 use crate::event::Event;
 use crate::telemetry::peer_faults::PeerFaults;
@@ -16,6 +16,8 @@ pub(crate) struct EventCollector {
     peer_faults: PeerFaults,
     pub(crate) stages: Stages,
     round_trips: RoundTrips,
+    /// The followers that were stalled at the last check.
+    stalled: Vec<ReplicaId>,
     /// The last membership version that was reported.
     members_version: u64,
 }
@@ -28,6 +30,7 @@ impl EventCollector {
             peer_faults: PeerFaults::default(),
             stages: Stages::default(),
             round_trips: RoundTrips::default(),
+            stalled: Vec::new(),
             members_version,
         }
     }
@@ -74,6 +77,10 @@ impl EventCollector {
             self.members_version = membership.version;
             self.events.push(Event::Members(membership.clone()));
         }
+        let stalled = Vec::from_iter(raft.followers().filter(|it| it.is_stalled).map(|it| it.id));
+        let new = stalled.iter().filter(|id| !self.stalled.contains(id));
+        self.events.extend(new.copied().map(Event::FollowerStalled));
+        self.stalled = stalled;
         if self.is_observed || self.stages.has_stopwatches {
             let reached = Reached {
                 last: raft.last().index,

@@ -465,6 +465,7 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
                     number,
                     kind,
                     granted,
+                    sent: 0,
                 });
                 engine.step(now, EngineInput::message(from_2(engine, reply).into()));
             }

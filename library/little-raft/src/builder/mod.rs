@@ -20,6 +20,7 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
@@ -106,8 +107,7 @@ pub struct Builder<M> {
     machine: PhantomData<fn(M)>,
 }
 
-/// The default size of a snapshot chunk.
-const CHUNK_BYTES: usize = 512 << 10;
+/// The minimum size of a snapshot chunk under a rate limit.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 /// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
@@ -444,7 +444,7 @@ impl<M: RawStateMachine> Builder<M> {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
         let rate = self.engine.snapshot_rate;
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
-        let chunk_bytes = CHUNK_BYTES.min(slowly.max(CHUNK_BYTES_MIN));
+        let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
         chunk_bytes.min(message_bytes_max / 2)
     }
 

@@ -135,6 +135,12 @@ impl Deliver for CurrentInbox {
         }
     }
 
+    fn crashed(&self, peer: ReplicaId) {
+        if let Some(inbox) = self.get() {
+            inbox.crashed(peer);
+        }
+    }
+
     fn rejected(&self, rejected: Rejected) {
         if let Some(inbox) = self.get() {
             inbox.rejected(rejected.by, rejected.reason);

@@ -207,6 +207,15 @@ impl Handler for Incoming {
         self.inbox.unreachable(peer);
     }
 
+    fn crashed(&self, peer: ReplicaId) {
+        self.inbox.crashed(peer);
+    }
+
+    fn disconnected(&self, peer: ReplicaId, error: &io::Error) {
+        self.inbox
+            .emit(&Event::Disconnected(peer, error.to_string().into()));
+    }
+
     fn sent(&self, to: ReplicaId, bytes: usize) {
         self.inbox.emit(&Event::Sent(to, bytes));
     }
@@ -217,6 +226,7 @@ impl Handler for Incoming {
 
     fn found(&self, peer: ReplicaId, address: &str) {
         self.inbox.found(peer, address);
+        self.inbox.emit(&Event::Reconnected(peer));
     }
 
     fn foreign_peer(&self, address: &str) {

@@ -17,7 +17,8 @@ use crate::transport::Cluster;
 const ATTEMPT: Duration = Duration::from_secs(5);
 /// The additional time that the response may take in transit.
 const TRANSIT: Duration = Duration::from_millis(500);
-/// The timeout of the probe that precedes the first request to a replica.
+/// The timeout of the probe that precedes the first request to a replica. If no replica responds
+/// in time, the next search waits for as long as an attempt.
 const PROBE: Duration = Duration::from_secs(1);
 
 /// A router that sends all requests to the same replica until a request fails, and then switches to
@@ -36,6 +37,8 @@ struct State {
     /// All known addresses, in the order in which they are probed.
     known: VecDeque<String>,
     current: Option<String>,
+    /// Whether the last search used the short timeout, and failed slowly.
+    is_slow: bool,
 }
 
 impl Router {
@@ -43,6 +46,7 @@ impl Router {
         let state = Mutex::new(State {
             known: seeds.clone().into(),
             current: None,
+            is_slow: false,
         });
         Self {
             cluster,
@@ -98,7 +102,13 @@ impl Router {
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {
         let (mut errors, mut foreign) = (Vec::new(), 0);
         let known = self.lock().known.clone();
-        let timeout = PROBE.min(time + TRANSIT);
+        let began = Instant::now();
+        let is_slow = std::mem::take(&mut self.lock().is_slow);
+        let timeout = if is_slow {
+            time + TRANSIT
+        } else {
+            PROBE.min(time + TRANSIT)
+        };
         for address in known {
             let probe = Request::Addresses.encode_with(time, None);
             let error = match exchange(&*self.cluster, &address, probe, timeout) {
@@ -120,6 +130,7 @@ impl Router {
             errors.push(format!("{address}: {error}"));
             self.leave(&address);
         }
+        self.lock().is_slow = !is_slow && began.elapsed() >= PROBE;
         let text = errors.join(", ");
         if foreign > 0 && foreign == errors.len() {
             return Err(Failure::Rejected(format!(
@@ -141,7 +152,7 @@ impl Router {
 
     /// Moves `address` to the end of the probe order.
     fn leave(&self, address: &str) {
-        let State { known, current } = &mut *self.lock();
+        let State { known, current, .. } = &mut *self.lock();
         current.take_if(|current| current == address);
         let position = known.iter().position(|candidate| candidate == address);
         if let Some(address) = position.and_then(|position| known.remove(position)) {
@@ -151,7 +162,7 @@ impl Router {
 
     /// Uses the replica at `address` from now on, and adopts its list of the members' addresses.
     fn select(&self, address: &str, members: Vec<String>) {
-        let State { known, current } = &mut *self.lock();
+        let State { known, current, .. } = &mut *self.lock();
         *current = Some(address.to_owned());
         known.retain(|candidate| members.contains(candidate) || self.seeds.contains(candidate));
         for address in members {

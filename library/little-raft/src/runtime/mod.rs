@@ -318,6 +318,11 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
         let _ = self.inbox.offer(EngineInput::Raft(input), 0);
     }
 
+    fn crashed(&self, peer: ReplicaId) {
+        // If this input is dropped, the election timeout still applies.
+        let _ = self.inbox.offer(EngineInput::Raft(Input::Crashed(peer)), 0);
+    }
+
     fn rejected(&self, rejected: error::Rejected) {
         // This input can safely be dropped, because the next rejected connection reports the same
         // reason.
@@ -343,7 +348,9 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn emit(&self, event: &Event) {
-        self.observer.emit(event);
+        if self.status.record(event) {
+            self.observer.emit(event);
+        }
     }
 }
 

@@ -12,7 +12,6 @@ use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
-use little_raft_engine::event::Event;
 use little_raft_engine::pending;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Lateness, step_all};
@@ -163,12 +162,9 @@ impl<M: RawStateMachine> RaftThread<M> {
             let _ = runtime.member_file.offer(super::Notice::MembersChanged, 0);
         }
         for event in &outputs.events {
-            if let Event::RoundTrip(follower, time) = event {
-                if let Some(warning) = runtime.status.record_round_trip(*follower, *time) {
-                    tracing::warn!("{warning}");
-                }
+            if runtime.status.record(event) {
+                runtime.observer.emit(event);
             }
-            runtime.observer.emit(event);
         }
         outputs.ended.wake_all();
         outputs.stop.map_or(Ok(()), Err)

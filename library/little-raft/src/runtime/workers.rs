@@ -189,7 +189,7 @@ fn handle_poison_entries<M: RawStateMachine>(
             members: &status.members,
             has_leader: status.leader.is_some(),
             readable: status.committed.min(status.durable),
-            election: status.timing.election,
+            election: status.election_timeout,
             now: Duration::from_nanos(clock::monotonic()),
         };
         match entries.poll(applier, &facts)? {

@@ -1,8 +1,10 @@
 //! The status of a replica, and notifications about its changes.
 
+mod connections;
 mod latency;
 mod repair;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,12 +14,13 @@ use std::time::{Duration, Instant, SystemTime};
 use little_raft_core::State;
 use little_raft_core::{InstanceId, Member, Membership, Raft, ReplicaId, Role, Timing};
 
+use self::connections::Connections;
 use self::latency::LatencyTracker;
 use crate::clock;
 use little_raft_engine::Versions;
 use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{Rejected, StopReason, TransferError};
-use little_raft_engine::event::Repair;
+use little_raft_engine::event::{Event, Repair};
 use little_raft_engine::pending::{Answer, Pending};
 
 /// A snapshot of a replica's status, returned by [`Replica::status`](crate::Replica::status).
@@ -33,7 +36,7 @@ pub struct Status {
     /// The hash of the cluster's token, or of the configured one until the membership has it.
     pub(crate) token_hash: Option<u64>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
-    /// not when only the indices advance.
+    /// not when only the indices or the state of the network change.
     pub revision: u64,
     /// The cluster time, which is approximately the [`Context::time`](crate::Context::time) of a
     /// command proposed now.
@@ -71,8 +74,11 @@ pub struct Status {
     /// The members that prevent the cluster version from increasing, because they run an older
     /// binary or are down. The list is empty unless some member has reported a higher version.
     pub upgrade_blockers: Vec<ReplicaId>,
-    /// The timeouts in effect on this replica.
+    /// The configured timeouts of this replica.
     pub timing: Timing,
+    /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
+    /// network is slow or elections fail.
+    pub election_timeout: Duration,
     /// The cluster-wide timeouts, if they have been [set](crate::Replica::set_timing).
     pub cluster_timing: Option<Timing>,
     /// The progress of each responsive follower, if this replica is the leader. Unreachable members
@@ -84,9 +90,8 @@ pub struct Status {
     pub out_of_contact: Duration,
     /// The maximum fsync latency of the log during the last one to two minutes.
     pub flush: Duration,
-    /// The recommended timeouts for the measured round-trip times and fsync latency. The replica
-    /// logs a warning if the [current timeouts](Self::timing) are too short for a follower.
-    pub recommended_timing: Timing,
+    /// The members to which the TCP transport has no connection, each with the last error.
+    pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
     /// The most recent error with which a peer rejected a connection from this replica. This field
     /// is set only while this replica has no leader.
     pub rejected: Option<Rejected>,
@@ -139,6 +144,10 @@ pub struct Follower {
     pub durable: u64,
     /// Whether the follower needs a snapshot to catch up.
     pub needs_snapshot: bool,
+    /// The number of bytes that the follower has stored of that snapshot.
+    pub snapshot_bytes: u64,
+    /// Whether the follower lacks entries, and has made no progress for five election timeouts.
+    pub is_stalled: bool,
     /// The minimum round-trip time to the follower during the last second.
     pub round_trip: Option<Duration>,
 }
@@ -223,6 +232,7 @@ struct Inner {
     updates: u64,
     conditions: Vec<Condition>,
     latency: LatencyTracker,
+    connections: Connections,
     /// The repair that is in progress after this runtime has stopped. While it is set, the public
     /// status omits the stop reason.
     repairing: Option<Repair>,
@@ -259,7 +269,8 @@ impl SharedStatus {
             followers: Vec::new(),
             out_of_contact: Duration::MAX,
             flush: Duration::ZERO,
-            recommended_timing: Timing::default(),
+            election_timeout: raft.election_timeout(),
+            disconnected: BTreeMap::new(),
             rejected: None,
             repair: None,
             apply_error: None,
@@ -276,6 +287,7 @@ impl SharedStatus {
                 updates: 0,
                 conditions: Vec::new(),
                 latency: LatencyTracker::default(),
+                connections: Connections::default(),
                 repairing: None,
                 successor: None,
             }),
@@ -403,6 +415,7 @@ impl SharedStatus {
         }
         status.last = raft.last().index;
         status.durable = raft.durable();
+        status.election_timeout = raft.election_timeout();
         status.committed = raft.committed();
         status.instance = raft.instance();
         status.token_hash = membership.token_hash.or(raft.config().token_hash);
@@ -416,6 +429,8 @@ impl SharedStatus {
                 id: follower.id,
                 durable: follower.match_index,
                 needs_snapshot: follower.needs_snapshot.is_some(),
+                snapshot_bytes: follower.snapshot_bytes,
+                is_stalled: follower.is_stalled,
                 round_trip: round_trips.get(&follower.id).copied(),
             }));
         let leadership = (raft.state(), raft.term(), raft.leader());
@@ -439,13 +454,21 @@ impl SharedStatus {
         status.revision += 1;
     }
 
-    /// Records a follower's round-trip time. Returns a warning if the election timeout is too short
-    /// for the measured times, unless a warning was issued recently.
-    pub(crate) fn record_round_trip(&self, follower: ReplicaId, time: Duration) -> Option<String> {
-        let mut inner = self.lock();
-        let timing = inner.status.timing;
-        inner.latency.round_trips.insert(follower, time);
-        inner.latency.warning(Instant::now(), timing)
+    /// Records what an event shows about the network, and returns whether to report the event.
+    pub(crate) fn record(&self, event: &Event) -> bool {
+        match event {
+            Event::RoundTrip(id, time) => {
+                self.lock().latency.round_trips.insert(*id, *time);
+                true
+            }
+            Event::Disconnected(id, error) => {
+                let mut inner = self.lock();
+                inner.status.members.iter().any(|member| member.id == *id)
+                    && inner.connections.failed(Instant::now(), *id, error.clone())
+            }
+            Event::Reconnected(id) => self.lock().connections.connected(*id),
+            _ => true,
+        }
     }
 
     /// Records the latency of an fsync of the log.
@@ -509,7 +532,7 @@ impl SharedStatus {
             last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
             out_of_contact: self.since(inner.contact),
             flush: inner.latency.flush(),
-            recommended_timing: inner.latency.recommended(),
+            disconnected: inner.connections.errors(&inner.status.members),
             ..inner.status.clone()
         };
         if inner.repairing.is_some() {

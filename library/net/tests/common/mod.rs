@@ -22,6 +22,8 @@ pub struct Record {
     pub messages: Vec<Message>,
     pub unreachable: Vec<ReplicaId>,
     pub refused: Vec<Refusal>,
+    pub crashed: Vec<ReplicaId>,
+    pub disconnected: Vec<String>,
 }
 
 #[derive(Default)]
@@ -74,6 +76,12 @@ impl Handler for Recorder {
     }
     fn unreachable(&self, peer: ReplicaId) {
         self.note(|record| record.unreachable.push(peer));
+    }
+    fn crashed(&self, peer: ReplicaId) {
+        self.note(|record| record.crashed.push(peer));
+    }
+    fn disconnected(&self, _: ReplicaId, error: &io::Error) {
+        self.note(|record| record.disconnected.push(error.to_string()));
     }
     fn refused(&self, refusal: Refusal) {
         self.note(|record| record.refused.push(refusal));

@@ -41,7 +41,7 @@ impl ReplicaMetrics {
             "Total number of elections started by this member.",
             &["cause"],
         );
-        for cause in ["timeout", "transfer"] {
+        for cause in ["timeout", "crash", "transfer"] {
             elections.with_label_values(&[cause]);
         }
         let register = |gauge: &ArchiveGauge| to.gauge(gauge.name, gauge.help);
@@ -72,6 +72,7 @@ impl ReplicaMetrics {
             Event::Raft(RaftEvent::Campaigns(cause)) => {
                 let cause = match cause {
                     Campaign::Transfer(_) => "transfer",
+                    Campaign::Crash(_) => "crash",
                     _ => "timeout",
                 };
                 self.elections.with_label_values(&[cause]).inc();

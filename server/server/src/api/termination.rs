@@ -38,7 +38,7 @@ impl Terminator {
     async fn follow_leader(&self, node: &Node) {
         loop {
             node.until_leader(false).await;
-            let grace_period = ELECTIONS * node.status().timing.election;
+            let grace_period = ELECTIONS * node.status().election_timeout;
             if timeout(grace_period, node.until_leader(true))
                 .await
                 .is_err()

@@ -15,6 +15,10 @@ pub fn sentence(event: &Event) -> String {
             format!("得知组的成员现在是：{}", members.join("、"))
         }
         Event::SnapshotTaken(at) => format!("保存了状态在 {at} 处的快照"),
+        Event::SendingSnapshot(to, at) => format!("正在向 {to} 发送状态在 {at} 处的快照"),
+        Event::FollowerStalled(id) => format!(
+            "发现 {id} 响应心跳，却不保存条目：请检查它的磁盘，以及网络是否丢弃大的数据包（MTU）"
+        ),
         Event::SnapshotSent(to) => format!("向 {to} 发送了快照"),
         Event::SnapshotReceived(from, at) => format!("从 {from} 收到了状态在 {at} 处的快照"),
         Event::DiskFull => {
@@ -83,7 +87,8 @@ fn raft(event: &RaftEvent) -> String {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        RaftEvent::VoteRejected(candidate, reason) => {
+        RaftEvent::Campaigns(Campaign::Crash(leader)) => { format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接") }
+RaftEvent::VoteRejected(candidate, reason) => {
             format!("拒绝投票给 {candidate}：{}", rejected(*reason))
         }
         RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),

@@ -61,13 +61,14 @@ fn kind(event: &Event) -> Option<Kind> {
             | RaftEvent::SteppedDown(_),
         ) => Kind::Election,
         Event::Members(_) | Event::Raft(RaftEvent::Removed) => Kind::Members,
-        Event::SnapshotTaken(_) | Event::SnapshotSent(_) | Event::SnapshotReceived(..) => {
-            Kind::Data
-        }
+        Event::SendingSnapshot(..)
+        | Event::SnapshotTaken(_)
+        | Event::SnapshotSent(_)
+        | Event::SnapshotReceived(..) => Kind::Data,
         Event::Healing(repair) if repair.ended.is_none() => Kind::Trouble,
         Event::DiskFree | Event::Healing(_) => Kind::Data,
         Event::Flushed(time) if *time >= SLOW_FLUSH => Kind::Trouble,
-        Event::ApplyStalled { .. } => Kind::Trouble,
+        Event::ApplyStalled { .. } | Event::FollowerStalled(_) => Kind::Trouble,
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,

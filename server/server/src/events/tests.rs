@@ -55,6 +55,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         RaftEvent::Campaigns(Campaign::Silence(Some(OTHER), TIME)),
         RaftEvent::Campaigns(Campaign::Silence(None, TIME)),
         RaftEvent::Campaigns(Campaign::Transfer(OTHER)),
+        RaftEvent::Campaigns(Campaign::Crash(OTHER)),
         RaftEvent::Removed,
         RaftEvent::Replaced(12),
         RaftEvent::Diverged(AT),

@@ -93,7 +93,7 @@ async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Statu
         let now = node.time();
         match reader.next_lease_end().map(|end| end.saturating_sub(now)) {
             Some(0) => {
-                tokio::time::sleep(GRACE).await;
+                wait_for_keep_alives(node).await?;
                 expire(node, &lessor, now).await?;
             }
             Some(left) => {
@@ -105,6 +105,18 @@ async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Statu
             None => {}
         }
     }
+}
+
+/// Waits for keep-alives that the network has delayed. Each needs a quorum, which a leader on a
+/// slow network can lose for longer than a TTL without stepping down.
+async fn wait_for_keep_alives(node: &Node) -> Result<(), Status> {
+    node.barrier().await?;
+    let status = node.status();
+    let delay = status
+        .election_timeout
+        .saturating_sub(status.timing.election);
+    tokio::time::sleep(GRACE + delay).await;
+    Ok(())
 }
 
 /// Expires all leases whose deadline had passed at `time`.

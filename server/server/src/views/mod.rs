@@ -163,7 +163,7 @@ fn seen(status: &Status) -> Replica {
         },
         timer: (status.state != State::Leader).then(|| Timer {
             elapsed: ms(status.out_of_contact),
-            timeout: ms(status.timing.election),
+            timeout: ms(status.election_timeout),
         }),
         followers: status.followers.iter().map(follower).collect(),
         ..Replica::default()

@@ -14,7 +14,7 @@ use little_raft_engine::{Answer, EngineInput, SessionCommand, Submission, Waiter
 use super::calls::{Call, check_order};
 use super::history::History;
 use super::ledger::SharedLedger;
-use super::probe::{Probe, tagged};
+use super::probe::{Probe, padded, tagged};
 use super::reads::{Read, look};
 use super::upgrade;
 use crate::random::Random;
@@ -82,6 +82,8 @@ pub(super) struct Clients<M: RawStateMachine> {
     /// Commands with an unknown outcome, to be retried.
     again: Vec<(u64, Once, Bytes)>,
     pub(super) counts: Counts,
+    /// The number of bytes by which commands are enlarged.
+    pub(super) padding: usize,
     /// Coverage points reached.
     pub(super) reached: Vec<&'static str>,
 }
@@ -118,6 +120,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             sessions_max,
             again: Vec::new(),
             counts: Counts::default(),
+            padding: 0,
             reached: Vec::new(),
         }
     }
@@ -214,7 +217,8 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> (EngineInput<Probe<M>>, Operation<M>) {
         let (tag, (answer, pending)) = (self.tag(), Answer::new());
-        let mut proposal = Submission::command(tagged(tag, &workload(random)), answer);
+        let mut proposal =
+            Submission::command(padded(tag, &workload(random), self.padding), answer);
         (proposal.term, proposal.within) = (term, Some(call.within));
         self.calls.insert(tag, call.only_in(term));
         let operation = Operation::Command { tag, term, pending };

@@ -12,6 +12,9 @@ use crate::coverage::Coverage;
 const REACHED: &[&str] = &[
     "clock drift enabled",
     "lease reads enabled",
+    "large command committed on slow links",
+    "failover on slow links",
+    "leader can send only small messages",
     "other partition committed during membership change",
     "read on a deposed leader in joint membership",
     "leader elected",

@@ -47,10 +47,12 @@ pub(super) enum Fault {
     Move,
     /// A new replica joins through an existing member.
     Join,
+    /// The links have a high latency, a low bandwidth and a queue.
+    SlowLinks,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 31] = [
+    pub(super) const ALL: [Self; 32] = [
         Self::Loss,
         Self::Kill,
         Self::PowerCut,
@@ -82,6 +84,7 @@ impl Fault {
         Self::Twin,
         Self::Move,
         Self::Join,
+        Self::SlowLinks,
     ];
 
     /// Returns the name on the command line, for example `power-cut`.
@@ -100,7 +103,11 @@ impl Fault {
     fn has_own_scenario(self) -> bool {
         matches!(
             self,
-            Self::LateRead | Self::TornChange | Self::OlderCopy | Self::WipedMajority
+            Self::LateRead
+                | Self::TornChange
+                | Self::OlderCopy
+                | Self::WipedMajority
+                | Self::SlowLinks
         )
     }
 
@@ -135,6 +142,7 @@ impl Fault {
             Self::Twin => "fault: cloned data directory",
             Self::Move => "fault: address change",
             Self::Join => "fault: new replica joins",
+            Self::SlowLinks => "fault: slow links",
             Self::LateRead => "fault: entries overwritten during a log read",
             Self::WipedMajority => "fault: wiped majority",
         }

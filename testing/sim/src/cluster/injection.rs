@@ -137,6 +137,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Join => self.join_at(id),
             // These faults have dedicated scenarios or are always active.
             Fault::LateRead
+            | Fault::SlowLinks
             | Fault::TornChange
             | Fault::OlderCopy
             | Fault::WipedMajority
@@ -163,6 +164,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else {
             forged.term = highest;
             forged.body = Body::RequestVote(RequestVote {
+                sent: 0,
                 number: self.random.next(),
                 kind: self
                     .random
@@ -185,6 +187,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn cut_off(&mut self, id: u64) {
+        // False reports must not affect safety, and in particular not leases.
+        self.report_crash(id);
         let others = self.hosts.keys().copied();
         let links = others.flat_map(|other| [(id, other), (other, id)]);
         self.cut.extend(links);
@@ -254,6 +258,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         seat.foreign_peers.clear();
         if let Some(running) = seat.running.take() {
             running.end_in_the_middle(&seat.disk, &mut self.random);
+            self.report_crash(id);
+        }
+    }
+
+    /// In half of the cases, notifies the other replicas of a crash, as a transport would.
+    fn report_crash(&mut self, peer: u64) {
+        if self.random.chance(500) {
+            return;
+        }
+        for id in Vec::from_iter(self.running()) {
+            let after = self.random.below(10 * MILLI);
+            self.at(after, SimEvent::Crashed { id, peer });
         }
     }
 

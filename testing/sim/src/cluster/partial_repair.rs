@@ -100,7 +100,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if shortest > length {
                 (since, length) = (self.now, shortest);
             }
-            if self.now > since + 20 * self.election_nanos() {
+            if self.now > since + 20 * self.effective_timeout() {
                 // A membership change in progress may have changed the quorum.
                 if !self.checks.are_enough(|id| well.contains(&id)) {
                     return Ok(());

@@ -6,7 +6,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use little_raft::Context;
 use little_raft::raw::{Encoding, LeaderQuery, LibraryState, Position, RawStateMachine, Stager};
 use little_raft_core::Codec;
@@ -17,10 +17,6 @@ use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};
 use super::staging::SimStager;
 use super::stored::Stored;
-
-/// The length of the unique tag that prefixes each command. The tag is removed before the command
-/// reaches the user's state machine.
-const TAG_BYTES: usize = 8;
 
 /// The tag of a command that is sent to another cluster. The ledger does not record it.
 pub(super) const FOREIGN_TAG: u64 = u64::MAX;
@@ -83,7 +79,15 @@ impl<M: RawStateMachine> Probe<M> {
 
 /// Prefixes a command with its tag.
 pub(super) fn tagged(tag: u64, command: &[u8]) -> Bytes {
-    [&tag.to_le_bytes(), command].concat().into()
+    padded(tag, command, 0)
+}
+
+/// Like [`tagged`], with `padding` additional bytes that the state machine does not see.
+pub(super) fn padded(tag: u64, command: &[u8], padding: usize) -> Bytes {
+    let length = (command.len() as u32).to_le_bytes();
+    [&tag.to_le_bytes()[..], &length, command, &vec![0; padding]]
+        .concat()
+        .into()
 }
 
 impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
@@ -95,14 +99,10 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
 
-    fn apply(&mut self, tagged: Bytes, context: &Context) -> io::Result<M::Response> {
+    fn apply(&mut self, mut command: Bytes, context: &Context) -> io::Result<M::Response> {
         let (place, term) = (context.index, context.term);
-        let tag = u64::from_le_bytes(
-            *tagged
-                .first_chunk()
-                .expect("command should start with a tag"),
-        );
-        let command = tagged.slice(TAG_BYTES..);
+        let (tag, length) = (command.get_u64_le(), command.get_u32_le());
+        command.truncate(length as usize);
         if tag == POISON_TAG {
             resume_unwind(Box::new(Poison));
         }

@@ -519,7 +519,7 @@ impl<M: RawStateMachine> Replica<M> {
             members: &raft.membership().members,
             has_leader: raft.leader().is_some(),
             readable: raft.committed().min(raft.durable()),
-            election: raft.config().timing.election,
+            election: raft.election_timeout(),
             now: Duration::from_nanos(now.monotonic),
         };
         let poison = self.poison.as_mut().expect("a poison entry should exist");

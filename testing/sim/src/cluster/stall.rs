@@ -41,7 +41,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn unless_held_up(&mut self, due: SimEvent) -> Option<SimEvent> {
         let id = match &due {
             SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } | SimEvent::Stop { id, .. } => *id,
-            SimEvent::Unreachable { id, .. } => *id,
+            SimEvent::Unreachable { id, .. } | SimEvent::Crashed { id, .. } => *id,
             SimEvent::Arrive(message) => message.to.0,
             _ => return Some(due),
         };

@@ -28,6 +28,7 @@ use super::fault::{Fault, Faults};
 use super::identity::TOKEN;
 use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
+use super::links::Links;
 use super::lost_data::DataLoss;
 use super::network::{Joining, Network};
 use super::probe::Probe;
@@ -67,6 +68,11 @@ pub(super) enum SimEvent {
     Arrive(Box<Message>),
     /// A replica is notified that its messages to a peer may have been lost.
     Unreachable {
+        id: u64,
+        peer: u64,
+    },
+    /// A replica's transport reports that a peer has crashed.
+    Crashed {
         id: u64,
         peer: u64,
     },
@@ -168,6 +174,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) environment: Environment,
     /// The partitioned links, as (from, to).
     pub(super) cut: BTreeSet<(u64, u64)>,
+    /// Set while the network is slow.
+    pub(super) links: Option<Links>,
     pub(super) ledger: SharedLedger,
     pub(super) checks: Checks,
     pub(super) clients: Clients<M>,
@@ -269,6 +277,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             faults,
             environment,
             cut: BTreeSet::new(),
+            links: None,
             clients: Clients::new(ledger.clone(), sessions_max, options.upgrade),
             ledger,
             checks: Checks::new(options.disks),
@@ -321,6 +330,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if self.leases.is_some() {
             self.reach("lease reads enabled");
         }
+        if self.faults.allows(Fault::SlowLinks) && self.random.chance(150) {
+            self.slow_down_links();
+        }
         self.start_all();
         self.at(50 * MILLI, SimEvent::Fault);
         self.run_leader_tasks();
@@ -328,12 +340,14 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         while self.now < rough_nanos {
             self.step()?;
         }
-        self.injects_faults = false;
+        (self.injects_faults, self.links) = (false, None);
         self.repair_half()?;
         self.repair_all();
         self.settle()?;
         let members = self.members();
         self.commit_again(&members, "all faults were repaired")?;
+        self.settle()?;
+        self.wait_for_short_timeouts()?;
         self.settle()?;
         self.finish_upgrade()?;
         self.serve_all()?;
@@ -363,9 +377,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.check_digests();
         self.check()?;
         // Each of these scenarios leaves the cluster unfit for another one.
-        match self.random.below(5) {
+        match self.random.below(7) {
             0 => self.campaign_with_two_directories(),
             1 => self.remove_beside_a_fault(),
+            2 | 3 => self.run_on_slow_links(),
             _ => self.leave_one_copy(),
         }
     }
@@ -431,6 +446,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Unreachable { id, peer } => {
                 let input = Input::Unreachable(ReplicaId(peer));
                 self.give(id, EngineInput::Raft(input));
+            }
+            SimEvent::Crashed { id, peer } => {
+                self.give(id, EngineInput::Raft(Input::Crashed(ReplicaId(peer))))
             }
             SimEvent::Query => self.ask(),
             SimEvent::Fault => self.next_fault(),
@@ -851,6 +869,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.at(after, SimEvent::Unreachable { id: from, peer: to });
         }
         if is_cut || self.random.chance(environment.loss) {
+            return;
+        }
+        if let Some(links) = &mut self.links {
+            if let Some(after) = links.transmit(self.now, &message, &mut self.random) {
+                self.at(after, SimEvent::Arrive(Box::new(message)));
+            }
             return;
         }
         for _ in 0..=u64::from(self.random.chance(environment.copies)) {

@@ -113,6 +113,7 @@ fn two_directories_do_not_share_a_vote() {
             number: 1,
             kind: VoteKind::Vote,
             last: Position::new(100, 1),
+            sent: 0,
         };
         let reply = voter
             .receive(Message {

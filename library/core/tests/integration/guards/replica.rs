@@ -59,6 +59,7 @@ pub fn pre_vote(id: u64) -> Message {
         number: 1,
         kind: VoteKind::PreVote,
         last: Position::new(100, 1),
+        sent: 0,
     };
     from(id, Body::RequestVote(request))
 }
@@ -208,6 +209,7 @@ impl Replica {
                     number,
                     kind,
                     granted: true,
+                    sent: 0,
                 };
                 let mut reply = from(message.to.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;

@@ -60,6 +60,7 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
                 number: 1_000,
                 sent,
                 round: 0,
+                estimate: 0,
             },
             promise: 0,
             is_eligible_to_lead: true,

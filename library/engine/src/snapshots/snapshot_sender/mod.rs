@@ -3,23 +3,25 @@
 //! ```text
 //!  1 -> 2   snapshot of 9@2, without data       probe: asks for the offset to resume from
 //!  2 -> 1   stored up to 4096
-//!  1 -> 2   snapshot of 9@2, chunk at 4096      each chunk is sent once the previous one is stored
+//!  1 -> 2   snapshot of 9@2, chunk at 4096      several chunks may be in flight (`window.rs`)
 //!  2 -> 1   stored up to 8192, ..., installed
 //! ```
 //!
 //! Each reply carries the offset of the next chunk, regardless of what was sent before, so a
 //! follower can resume a transfer even after a restart. Each chunk has a new message number, and
-//! only the first reply to the latest number counts, so late and duplicate replies are ignored.
+//! only the first reply to each number counts, so late and duplicate replies are ignored.
 //!
 //! If no reply arrives within an election timeout, the sender sends a probe instead of repeating
 //! the chunk, because a duplicate would delay the next chunk on a slow link.
 
+mod window;
+
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use little_raft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use little_raft_core::{Follower, Position, ReplicaId};
 
+use self::window::Window;
 use crate::machine::applier::SourceRequest;
 use crate::snapshots::source::ChunkReader;
 
@@ -44,14 +46,12 @@ struct Recipient {
     needs: Option<u64>,
     /// The last time at which the follower needed a snapshot.
     needed_at: u64,
-    snapshot: Option<Snapshot>,
+    window: Option<Window>,
     /// The position of the previous snapshot, if that snapshot was unreadable or the follower
     /// rejected it.
     except: Option<Position>,
-    /// The time of the next step, or `None` while a read is in progress.
+    /// When a probe or the search for a snapshot is due, if at all.
     due: Option<u64>,
-    /// The message number of the latest chunk.
-    number: u64,
     stored: StoredBytes,
 }
 
@@ -61,15 +61,6 @@ pub(crate) struct StoredBytes {
     pub bytes: u64,
     /// When `bytes` last changed.
     pub since: u64,
-}
-
-/// The snapshot that is being sent.
-struct Snapshot {
-    reader: ChunkReader,
-    /// The last chunk that was read, kept for retransmission.
-    chunk: Option<Box<InstallSnapshot>>,
-    /// The offset of the next chunk, or `None` if the follower must be probed for it.
-    next: Option<u64>,
 }
 
 /// An action that the sender requests.
@@ -123,26 +114,51 @@ impl SnapshotSender {
                 });
             (recipient.needs, recipient.needed_at) = (follower.needs_snapshot, now);
         }
-        let mut all = Vec::new();
+        let mut actions = Vec::new();
         for (&to, recipient) in &mut self.recipients {
-            match recipient.needs {
-                None if now >= recipient.needed_at + KEPT => recipient.end(false, 0),
-                Some(index) if recipient.due.is_some_and(|due| due <= now) => {
-                    let step = recipient.step(to, index, now + election, &mut self.last_number);
-                    all.extend(step);
+            let Some(index) = recipient.needs else {
+                if now >= recipient.needed_at + KEPT {
+                    recipient.end(false, 0);
                 }
-                _ => {}
+                continue;
+            };
+            self.last_number += 1;
+            actions.extend(recipient.find_or_probe(now, election, to, index, self.last_number));
+        }
+        self.send_chunks(now, election, &mut actions);
+        actions
+    }
+
+    /// Sends the chunks that the windows and the rate limit allow. The follower that has waited
+    /// longest goes first.
+    fn send_chunks(&mut self, now: u64, election: u64, actions: &mut Vec<SenderAction>) {
+        let rate = self.bytes_per_second.unwrap_or(u64::MAX).max(1);
+        let mut active = Vec::from_iter(
+            self.recipients
+                .iter_mut()
+                .filter(|(_, it)| it.needs.is_some()),
+        );
+        active.sort_by_key(|(_, recipient)| recipient.due);
+        for (&to, recipient) in active {
+            let Some(window) = &mut recipient.window else {
+                continue;
+            };
+            window.read();
+            while window.can_send() && now >= self.free_at {
+                self.last_number += 1;
+                let chunk = window.send(now, self.last_number);
+                self.free_at = now + chunk.data.len() as u64 * 1_000_000_000 / rate;
+                recipient.due = Some(now + election);
+                actions.push(SenderAction::Send(to, chunk.into()));
             }
         }
-        let sent = all.iter().map(SenderAction::bytes).sum();
-        self.free_at = self.free_at.max(now) + self.time_for(sent);
-        all
     }
 
     /// Returns when [`run`](Self::run) should next be called, if at all.
     pub fn deadline(&self) -> Option<u64> {
         let deadlines = self.recipients.values().filter_map(|recipient| {
-            match (recipient.needs, &recipient.snapshot) {
+            match (recipient.needs, &recipient.window) {
+                (Some(_), Some(window)) if window.can_send() => Some(self.free_at),
                 (Some(_), _) => recipient.due,
                 (None, Some(_)) => Some(recipient.needed_at + KEPT),
                 (None, None) => None,
@@ -164,20 +180,12 @@ impl SnapshotSender {
         };
         match reading {
             SnapshotRead::Found(reader) => {
-                recipient.snapshot = Some(Snapshot {
-                    reader,
-                    chunk: None,
-                    next: None,
-                });
+                recipient.window = Some(Window::new(reader));
                 recipient.due = Some(now);
             }
             SnapshotRead::Chunk(chunk) => {
-                let snapshot = recipient.snapshot.as_mut();
-                if let Some(snapshot) =
-                    snapshot.filter(|snapshot| snapshot.reader.label.is_of(&chunk))
-                {
-                    snapshot.chunk = Some(chunk);
-                    recipient.due = Some(now);
+                if let Some(window) = &mut recipient.window {
+                    window.add(*chunk);
                 }
             }
             // Back off, because an immediate retry would probably fail too.
@@ -193,19 +201,19 @@ impl SnapshotSender {
         from: ReplicaId,
         reply: InstallSnapshotReply,
     ) -> bool {
-        let recipient = self.recipients.get_mut(&from);
-        let Some(recipient) = recipient.filter(|recipient| recipient.number == reply.number) else {
+        let Some(recipient) = self.recipients.get_mut(&from) else {
             return false;
         };
-        let Some(snapshot) = &mut recipient.snapshot else {
+        let Some(window) = recipient
+            .window
+            .as_mut()
+            .filter(|it| it.awaits(reply.number))
+        else {
             return false;
         };
-        self.last_number += 1;
-        recipient.number = self.last_number;
         match reply.outcome {
             SnapshotOutcome::Stored(offset) => {
-                snapshot.next = Some(offset);
-                recipient.due = Some(now.max(self.free_at));
+                window.stored(now, reply.number, offset);
                 if recipient.stored.bytes != offset {
                     recipient.stored = StoredBytes {
                         bytes: offset,
@@ -234,72 +242,46 @@ impl SnapshotSender {
     pub fn stop(&mut self) {
         self.recipients.clear();
     }
-
-    fn time_for(&self, bytes: usize) -> u64 {
-        let rate = self.bytes_per_second.unwrap_or(u64::MAX).max(1);
-        (bytes as u64).saturating_mul(1_000_000_000) / rate
-    }
-}
-
-impl SenderAction {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Find(_) => 0,
-            Self::Send(_, chunk) => chunk.data.len(),
-        }
-    }
 }
 
 impl Recipient {
-    /// Advances the transfer of a snapshot at `index_min` or later. `timeout` is the deadline for
-    /// the reply.
-    fn step(
+    /// Requests a snapshot at `index_min` or later, or probes the follower, if either is due.
+    /// `number` is an unused message number.
+    fn find_or_probe(
         &mut self,
+        now: u64,
+        election: u64,
         to: ReplicaId,
         index_min: u64,
-        timeout: u64,
-        last_number: &mut u64,
+        number: u64,
     ) -> Option<SenderAction> {
         // A snapshot that ends before `index_min` is unusable, because the entries that follow the
         // snapshot have been compacted.
-        let is_old = |snapshot: &mut Snapshot| snapshot.position().index < index_min;
-        self.snapshot.take_if(is_old);
-        self.due = None;
-        let Some(snapshot) = &mut self.snapshot else {
-            *last_number += 1;
-            self.number = *last_number;
+        if self.position().is_some_and(|at| at.index < index_min) {
+            self.end(false, now);
+        }
+        self.due.take_if(|due| *due <= now)?;
+        let Some(window) = &mut self.window else {
             return Some(SenderAction::Find(SourceRequest {
                 to,
-                number: self.number,
+                number,
                 index_min,
                 except: self.except,
             }));
         };
-        let mut chunk = match (snapshot.next, &snapshot.chunk) {
-            (None, _) => snapshot.reader.label.chunk(0, Bytes::new(), false).into(),
-            (Some(next), Some(chunk)) if chunk.offset == next => chunk.clone(),
-            (Some(next), _) => {
-                snapshot.reader.read(next);
-                return None;
-            }
-        };
-        snapshot.next = None;
-        self.due = Some(timeout);
-        chunk.number = self.number;
-        Some(SenderAction::Send(to, chunk))
+        let probe = window.probe(now, number)?;
+        self.due = Some(now + election);
+        Some(SenderAction::Send(to, probe.into()))
     }
 
     /// Abandons the snapshot, and schedules the next attempt for `due`.
     fn end(&mut self, is_useless: bool, due: u64) {
-        let position = self.snapshot.take().map(|snapshot| snapshot.position());
-        self.except = position.filter(|_| is_useless);
-        self.due = Some(due);
+        self.except = self.position().filter(|_| is_useless);
+        (self.window, self.due) = (None, Some(due));
     }
-}
 
-impl Snapshot {
-    fn position(&self) -> Position {
-        self.reader.label.base().position
+    fn position(&self) -> Option<Position> {
+        Some(self.window.as_ref()?.reader.label.base().position)
     }
 }
 

@@ -1,7 +1,8 @@
-//! Tests in which a leader sends a snapshot at 9@1, in two chunks of four bytes, to one follower.
+//! Tests in which a leader sends a snapshot at 9@1, in six chunks of four bytes, to one follower.
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
+use bytes::Bytes;
 use little_raft_core::SnapshotMeta;
 use little_raft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
 
@@ -12,7 +13,7 @@ use crate::snapshots::stream::FullSnapshot;
 const FOLLOWER: ReplicaId = ReplicaId(2);
 const SECOND: u64 = 1_000_000_000;
 const ELECTION: u64 = SECOND;
-const STATE: &[u8] = b"thestate";
+const STATE: &[u8] = &[7; 24];
 
 struct Leader {
     sender: SnapshotSender,
@@ -50,25 +51,30 @@ impl Leader {
 
     /// Runs the sender, reads any requested chunk, and returns a description of the outputs.
     fn run(&mut self) -> String {
+        let mut words = self.run_once();
+        while let Some(Ok(offset)) = self.wanted.as_ref().map(Receiver::try_recv) {
+            self.reads += 1;
+            let (begin, end) = (offset as usize, STATE.len().min(offset as usize + 4));
+            let data = Bytes::from_static(&STATE[begin..end]);
+            let chunk = label(9).chunk(offset, data, end == STATE.len());
+            self.read(SnapshotRead::Chunk(chunk.into()));
+            words.extend(self.run_once());
+        }
+        words.join(", ")
+    }
+
+    fn run_once(&mut self) -> Vec<String> {
         let follower = Follower {
             id: FOLLOWER,
             match_index: 0,
             progress_at: 0,
             needs_snapshot: self.needs,
+            snapshot_bytes: 0,
+            is_stalled: false,
+            election_timeout: std::time::Duration::from_nanos(ELECTION),
         };
         let all = self.sender.run(self.now, ELECTION, [follower].into_iter());
-        let wanted = self
-            .wanted
-            .as_ref()
-            .and_then(|offsets| offsets.try_recv().ok());
-        if let Some(offset) = wanted {
-            self.reads += 1;
-            let (begin, end) = (offset as usize, offset as usize + 4);
-            let data = Bytes::from_static(&STATE[begin..end]);
-            let chunk = label(9).chunk(offset, data, end == STATE.len());
-            self.read(SnapshotRead::Chunk(chunk.into()));
-            return self.run();
-        }
+
         let words = all.iter().map(|sending| match sending {
             SenderAction::Find(wanted) => match wanted.except {
                 None => format!("find {}", wanted.index_min),
@@ -76,14 +82,14 @@ impl Leader {
             },
             SenderAction::Send(_, chunk) => {
                 self.number = chunk.number;
-                if chunk.data.is_empty() {
+                if chunk.data.is_empty() && !chunk.done {
                     "probe".into()
                 } else {
                     format!("chunk at {}", chunk.offset)
                 }
             }
         });
-        words.collect::<Vec<_>>().join(", ")
+        words.collect()
     }
 
     fn run_after(&mut self, time: u64) -> String {
@@ -287,4 +293,46 @@ fn chunks_respect_the_rate_limit() {
     assert_eq!(leader.reply(Stored(4)), "", "four bytes take two seconds");
     assert_eq!(leader.sender.deadline(), Some(2 * SECOND));
     assert_eq!(leader.run_after(2 * SECOND), "chunk at 4");
+}
+
+/// Returns a leader with two chunks in flight on a link with a round trip of 100 ms.
+fn on_a_long_link() -> Leader {
+    let mut leader = Leader::sending();
+    leader.now += SECOND / 10;
+    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    leader.now += SECOND / 10;
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4, chunk at 8");
+    leader.now += SECOND / 10;
+    leader
+}
+
+#[test]
+fn window_grows_on_a_long_link() {
+    assert_eq!(
+        on_a_long_link().reply(Stored(12)),
+        "chunk at 12, chunk at 16, chunk at 20"
+    );
+}
+
+#[test]
+fn window_shrinks_when_a_queue_builds() {
+    let mut leader = on_a_long_link();
+    leader.now += SECOND / 10;
+    assert_eq!(leader.reply(Stored(12)), "chunk at 12");
+}
+
+#[test]
+fn chunks_after_a_lost_one_are_resent_from_memory() {
+    let mut leader = on_a_long_link();
+    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(Stored(8)), "chunk at 8");
+    assert_eq!(leader.reads, 3);
+}
+
+#[test]
+fn lost_empty_last_chunk_is_resent() {
+    let mut leader = Leader::sending();
+    assert_eq!(leader.reply(Stored(24)), "chunk at 24");
+    assert_eq!(leader.run_after(ELECTION), "probe");
+    assert_eq!(leader.reply(Stored(24)), "chunk at 24");
 }

@@ -165,17 +165,18 @@ impl Leadership {
         })
     }
 
-    /// Checks that a quorum has recently replied to the leader. This check uses the arrival time of
-    /// each reply. The leader is stricter, because it uses the time at which it sent the
-    /// corresponding request.
+    /// Checks that a quorum has recently replied to the leader. The limit grows with the effective
+    /// election timeout.
     fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
-        let has_answered = |peer: &Peer| peer.heard + PATIENCE >= now;
+        let increase = step.raft.election_timeout() - step.raft.config().timing.election;
+        let limit = PATIENCE + 2 * increase.as_nanos() as u64;
+        let has_answered = |peer: &Peer| peer.heard + limit >= now;
         let is_heard = |id| id == step.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_heard);
         ensure(has_contact || !is_awake, "contact", || {
-            let (id, millis) = (step.id, PATIENCE / MILLI);
+            let (id, millis) = (step.id, limit / MILLI);
             format!("{id} is still leader after {millis} ms without replies from a quorum")
         })
     }

@@ -1,0 +1,109 @@
+//! One replica of a counter, with default settings. `../../compare` describes the protocol.
+
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, Read};
+use std::time::{Duration, Instant};
+
+use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::status::State;
+use little_raft::{Context, Replica};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+struct Counter(u64);
+
+impl RawStateMachine for Counter {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        self.0 += 1;
+        Ok(self.0)
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.to_le_bytes().into())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        snapshot.read_exact(&mut bytes)?;
+        self.0 = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let arguments = Vec::from_iter(std::env::args());
+    let [_, id, dir, addresses @ ..] = &arguments[..] else {
+        return Err("usage: counter ID DIRECTORY ADDRESS...".into());
+    };
+    let replica = Replica::builder(id.parse::<u64>()?)
+        .members((1u64..).zip(addresses.to_vec()))
+        .data_dir(dir)
+        .start(|| Counter(0))?;
+    for line in io::stdin().lines() {
+        let numbers: Result<Vec<u64>, _> = line?.split(' ').map(str::parse).collect();
+        let [clients, size, pause, millis] = numbers?[..] else {
+            return Err("expected four numbers".into());
+        };
+        let mut command = vec![0; size as usize];
+        File::open("/dev/urandom")?.read_exact(&mut command)?;
+        let (command, start, period) = (
+            Bytes::from(command),
+            Instant::now(),
+            Duration::from_millis(millis),
+        );
+        let tasks = JoinSet::from_iter((0..clients).map(|number| {
+            let pause = Duration::from_millis(pause * number / clients);
+            client(
+                replica.clone(),
+                command.clone(),
+                pause,
+                start + period..start + 2 * period,
+            )
+        }));
+        let mut latencies = tasks.join_all().await.concat();
+        latencies.sort_unstable();
+        let (is_leader, count) = (replica.status().state == State::Leader, latencies.len());
+        let median = latencies.get(count / 2).map_or(0.0, Duration::as_secs_f64);
+        println!("[{is_leader}, {count}, {median}]");
+    }
+    Ok(())
+}
+
+/// Returns the latencies of the requests that succeed during the `measured` period.
+async fn client(
+    replica: Replica<Counter>,
+    command: Bytes,
+    pause: Duration,
+    measured: std::ops::Range<Instant>,
+) -> Vec<Duration> {
+    let mut latencies = Vec::new();
+    while Instant::now() < measured.end {
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let sent = Instant::now();
+        let is_ok = if command.is_empty() {
+            replica.read(|counter| counter.0).await.is_ok()
+        } else {
+            replica
+                .propose(Bytes::copy_from_slice(&command))
+                .await
+                .is_ok()
+        };
+        if !is_ok {
+            sleep(Duration::from_millis(20)).await;
+        } else if measured.contains(&Instant::now()) {
+            latencies.push(sent.elapsed());
+        }
+    }
+    latencies
+}

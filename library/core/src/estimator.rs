@@ -1,0 +1,74 @@
+//! The estimator that adapts the election timeout to the network. Safety never depends on it.
+//!
+//! The leader keeps one estimate per follower and sends it with each request, so a distant member
+//! does not affect the timeouts of the others. A replica without a leader measures the replies to
+//! its vote requests. Only replies are samples, so silence changes nothing.
+//!
+//! Like TCP's estimator (RFC 6298), it at most doubles per round trip. It follows the recent
+//! maximum instead of the mean, because the delays on a lossy connection are rare and long.
+
+use crate::{Timing, codec_struct};
+
+/// The limit of an adapted timeout, in nanoseconds.
+pub(crate) const TIMEOUT_MAX: u64 = 10_000_000_000;
+/// The number of round trips in a timeout. An election takes two.
+pub(crate) const ROUND_TRIPS: u64 = 4;
+/// The time constant with which the estimate falls, in nanoseconds.
+const DECAY: u64 = 16_000_000_000;
+
+/// The election timeout that the measured round trips require. All values are in nanoseconds.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Estimator {
+    /// The estimate, which may be below the configured timeout.
+    pub(crate) estimate: u64,
+    raised_at: Option<u64>,
+}
+
+codec_struct! { Estimator { estimate, raised_at } }
+
+impl Estimator {
+    /// Adopts an estimate that was made elsewhere.
+    pub(crate) fn new(estimate: u64) -> Self {
+        Self {
+            estimate: estimate.min(TIMEOUT_MAX),
+            raised_at: None,
+        }
+    }
+
+    /// Returns the effective election timeout.
+    pub(crate) fn timeout(&self, timing: Timing) -> u64 {
+        self.estimate.max(timing.election_nanos())
+    }
+
+    /// Raises the estimate if the reply to a request that was `sent` at that time is late.
+    ///
+    /// One burst of late replies, as after a pause, has no effect on a fast network, because it
+    /// raises the estimate only to the configured timeout.
+    pub(crate) fn raise(&mut self, now: u64, sent: u64, timing: Timing) {
+        let required = required(now, sent);
+        if required > self.estimate && Some(sent) >= self.raised_at {
+            let limit = timing.election_nanos().max(2 * self.estimate);
+            (self.estimate, self.raised_at) = (required.min(limit), Some(now));
+        }
+    }
+
+    /// Ignores the delay of the requests that were sent before a follower's first reply, because
+    /// the follower may be the previous leader, which was paused or partitioned.
+    pub(crate) fn skip_first_round_trip(&mut self, now: u64) {
+        self.raised_at.get_or_insert(now);
+    }
+
+    /// Lowers the estimate if a reply is early. `elapsed` is the time since the previous sample.
+    pub(crate) fn lower(&mut self, now: u64, sent: u64, elapsed: u64) {
+        let excess = self.estimate.saturating_sub(required(now, sent));
+        self.estimate -= excess / (1 + DECAY / elapsed.max(1));
+    }
+}
+
+fn required(now: u64, sent: u64) -> u64 {
+    now.saturating_sub(sent).min(TIMEOUT_MAX / ROUND_TRIPS) * ROUND_TRIPS
+}
+
+#[cfg(test)]
+#[path = "tests/estimator.rs"]
+mod tests;
