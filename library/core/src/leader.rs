@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::estimator::Estimator;
+use crate::estimator::{Estimator, TIMEOUT_MAX};
 use crate::message::Body;
 use crate::progress::{Progress, STALL_TIMEOUTS};
 use crate::proposals::Prefix;
@@ -177,6 +177,24 @@ impl Leader {
         }
     }
 
+    /// Returns how long this leader lets the followers elect a successor after it has stepped down.
+    /// They may be far apart, so the delay doubles with each term in which nothing was committed.
+    pub(crate) fn campaign_delay(&self, common: &Common) -> u64 {
+        if !self.followers_form_quorum(common) {
+            return 0;
+        }
+        let timeouts = self.progress.values().map(|peer| peer.timeout(common));
+        let terms = common.term - common.log.term_at(common.committed).unwrap_or(0);
+        timeouts
+            .fold(0, u64::max)
+            .saturating_mul(1 << terms.min(16))
+            .min(TIMEOUT_MAX)
+    }
+
+    fn followers_form_quorum(&self, common: &Common) -> bool {
+        self.reached_by_quorum(common, 0, |peer| peer.is_in_contact(common).into()) > 0
+    }
+
     /// Returns the estimate for the nearest quorum that is in contact, or `None` if there is no
     /// such quorum (check-quorum, thesis §6.2).
     fn estimate_for_quorum(&self, common: &Common) -> Option<u64> {
@@ -214,9 +232,8 @@ impl Leader {
         // Count the leader toward the quorum, except when its disk lacks the next entry and the
         // followers form a quorum on their own. The exception exists because a different leader
         // would then be able to commit.
-        let others_suffice =
-            self.reached_by_quorum(common, 0, |peer| peer.is_in_contact(common).into()) > 0;
-        let counts = common.log.durable() >= next || !others_suffice;
+
+        let counts = common.log.durable() >= next || !self.followers_form_quorum(common);
         let own = if counts { now } else { 0 };
         self.reached_by_quorum(common, own, |peer| {
             if peer.match_index >= next {

@@ -307,8 +307,10 @@ impl Raft {
         };
         if let Some(reason) = leader.reason_to_step_down(common) {
             common.out.events.push(RaftEvent::SteppedDown(reason));
+            let delay = leader.campaign_delay(common);
             common.check_own_removal();
             self.become_follower(self.common.term, None);
+            self.common.election_timer.postpone(delay);
         } else {
             leader.heartbeat_timeout(common);
         }

@@ -9,6 +9,11 @@ use crate::codec::{Codec, DecodeError, Format};
 pub(crate) struct Timer(pub(crate) Option<u64>);
 
 impl Timer {
+    /// Delays the timer if it is running.
+    pub(crate) fn postpone(&mut self, delay: u64) {
+        self.0 = self.0.map(|deadline| deadline + delay);
+    }
+
     pub(crate) fn start(&mut self, deadline: u64) {
         self.0 = Some(deadline);
     }

@@ -418,11 +418,11 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// use little_raft::config::Timing;
     ///
-    /// let cross_region = Timing {
+    /// let slow_disks = Timing {
     ///     heartbeat: Duration::from_millis(300),
     ///     election: Duration::from_secs(2),
     /// };
-    /// replica.set_timing(cross_region).wait()?;
+    /// replica.set_timing(slow_disks).wait()?;
     /// # Ok(())
     /// # }
     /// ```

@@ -104,11 +104,15 @@ fn slow_and_idle_connections_are_kept() {
 
 #[test]
 fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
-    let (one, two) = pair(Options::default());
+    let one = start(listen(), hello(1), peers([(2, "127.0.0.1:1")]));
+    let two = start(listen(), hello(2), peers([(1, &one.address)]));
     two.tcp.send(ReplicaId(1), read(2, 1, 1));
     one.recorder.wait_messages(1);
-    one.tcp.set_peer(ReplicaId(2), "127.0.0.1:1").unwrap();
-    wait_for_errors(&one, "refused", 3);
+    // The first refusals may be from dials that ended before the peer had connected.
+    for _ in 0..2 {
+        one.recorder.with(std::mem::take);
+        wait_for_errors(&one, "refused", 4);
+    }
     assert_eq!(one.recorder.with(|record| record.crashed.len()), 0);
     drop(two);
     let crashed = one

@@ -53,6 +53,10 @@ pub struct Proposals<R> {
     /// If the last attempt has not reached the local log by this time, a no-op is sent to detect
     /// whether the attempt was lost.
     noop_at: u64,
+    /// The maximum number of attempts that have not reached the local log. It halves after a gap and
+    /// grows with each appended attempt, like TCP's congestion window. Without it, a transport that
+    /// reorders messages would make this replica resend all commands in every round trip.
+    window: usize,
     /// Holds back the first unsent command, and therefore all later commands, while its required
     /// version is being checked.
     pub(crate) gate: VersionGate,
@@ -77,6 +81,7 @@ impl<R: Send + 'static> Proposals<R> {
             bytes_max,
             retry_at: 0,
             noop_at: 0,
+            window: usize::MAX,
             gate: VersionGate::default(),
         }
     }
@@ -158,9 +163,12 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     fn has_sendable(&self) -> bool {
-        self.unsent
-            .front()
-            .is_some_and(|submission| !self.gate.holds(submission))
+        let oldest_in_window = self.sent.iter().nth_back(self.window - 1);
+        oldest_in_window.is_none_or(|attempt| attempt.index.is_some())
+            && self
+                .unsent
+                .front()
+                .is_some_and(|submission| !self.gate.holds(submission))
     }
 
     /// Returns whether the next command is waiting for a version barrier that has not been
@@ -194,6 +202,7 @@ impl<R: Send + 'static> Proposals<R> {
             return None;
         }
         attempt.index = Some(entry.position.index);
+        self.window = self.window.saturating_add(1);
         attempt.submission.stopwatch.as_ref()
     }
 
@@ -258,7 +267,10 @@ impl<R: Send + 'static> Proposals<R> {
                 self.fail_sent(first_lost.., ProposeError::ApplyPaused, ended)
             }
             Rejection::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
-            Rejection::Gap(_) => self.requeue(first_lost),
+            Rejection::Gap(_) => {
+                self.window = (self.sent.len() - first_lost).div_ceil(2);
+                self.requeue(first_lost);
+            }
             _ => {
                 self.retry_at = after(now, RETRY);
                 self.requeue(first_lost);
@@ -285,9 +297,9 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Cancels the backoff, which only applied to the previous leader.
+    /// Resets the backoff and the window, which only applied to the previous leader.
     pub fn leader_changed(&mut self) {
-        self.retry_at = 0;
+        (self.retry_at, self.window) = (0, usize::MAX);
     }
 
     /// Requeues the commands of the attempt at `first_lost` and all later attempts. These attempts

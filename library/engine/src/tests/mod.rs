@@ -30,6 +30,7 @@ mod cluster;
 mod proposals;
 mod readmission;
 mod scrub;
+mod slow_network;
 mod stall;
 
 pub(crate) struct Nothing;
@@ -391,10 +392,12 @@ fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
         assert_eq!(log_begins_after(&mut engine, now, index), None);
     }
     // Replica 2 still answers heartbeats, but its snapshot makes no progress.
+    let later = seconds_after(now, 177);
+    reply_from_2(&mut engine, later, AppendOutcome::Heartbeat);
+    stored_by_2(&mut engine, later, 300, 300);
     for (seconds, index, begin) in [(177, 26, None), (179, 28, Some(26))] {
         let now = seconds_after(now, seconds);
         reply_from_2(&mut engine, now, AppendOutcome::Heartbeat);
-        stored_by_2(&mut engine, now, 300, 300);
         assert_eq!(log_begins_after(&mut engine, now, index), begin);
     }
 }

@@ -95,21 +95,26 @@ impl TestCluster {
         });
     }
 
-    /// Breaks the lagging replica's connections once it has received about half of a snapshot.
-    pub fn cut_in_the_middle(&self) {
-        until("half of the snapshot is transferred", || {
-            (self.proxy.passed() > STATE_BYTES / 2).then_some(())
+    /// Breaks the lagging replica's connections once it has stored half of a snapshot from one of
+    /// the `senders`. Returns the number of bytes transferred so far.
+    pub fn cut_in_the_middle<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
+        until("half of the snapshot is stored", || {
+            let followers = senders.iter().flat_map(|it| it.status().followers);
+            followers
+                .filter(|it| it.id.0 == STRAGGLER)
+                .find(|it| it.snapshot_bytes >= STATE_BYTES / 2 || it.durable > 0)
         });
         self.proxy.cut();
+        self.proxy.passed()
     }
 
-    pub fn assert_little_was_resent(&self) {
+    pub fn assert_little_was_resent(&self, before_cut: u64) {
         let passed = self.proxy.passed();
         assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
-        let most = STATE_BYTES + STATE_BYTES / 4;
+        let rest = passed - before_cut;
         assert!(
-            passed < most,
-            "{passed} bytes were transferred for a snapshot of {STATE_BYTES}"
+            rest < STATE_BYTES * 3 / 4,
+            "{rest} bytes were transferred for half of a snapshot of {STATE_BYTES}"
         );
     }
 }

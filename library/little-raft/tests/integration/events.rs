@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
+use little_raft::config::Timing;
 use little_raft::error::{StopReason, StorageError};
 use little_raft::internals::{Campaign, StepDown, VoteRejection};
 use little_raft::status::{Event, RaftEvent, Stage, State};
@@ -324,4 +325,46 @@ fn flight_recordings_merge_into_one_timeline() {
     replicas[at] = start(leader.0);
     assert_ne!(first_leader_after(term).0, leader);
     stop(replicas);
+}
+
+/// The only voter has no successor, so it stops without transferring leadership.
+#[test]
+fn closed_connection_starts_an_election_and_appears_in_the_status() {
+    let (events, hosts) = (EventLog::default(), members(2));
+    let builder = |id| {
+        Replica::builder(id)
+            .storage(MemoryStorage::new())
+            .observer(events.listener(id))
+            .timing(Timing {
+                election: Duration::from_secs(100),
+                ..timing()
+            })
+    };
+    let leader = builder(1)
+        .members([hosts[0].clone()])
+        .start(Journal::default)
+        .unwrap();
+    outcome(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
+    events.await_from(1, "the failed dial", |event| {
+        matches!(event, Event::Disconnected(..))
+    });
+    let learner = builder(2)
+        .address(&hosts[1].1)
+        .join([&hosts[0].1])
+        .start(Journal::default)
+        .unwrap();
+    outcome(learner.read(|_| ())).unwrap();
+    events.await_from(1, "the connection", |event| {
+        matches!(event, Event::Reconnected(_))
+    });
+
+    stop([leader]);
+    events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Crash(id))) if id.0 == 1));
+    until("the error in the status", || {
+        learner
+            .status()
+            .disconnected
+            .into_values()
+            .find(|it| it.contains("refused"))
+    });
 }

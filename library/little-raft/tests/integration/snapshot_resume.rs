@@ -13,12 +13,12 @@ fn snapshot_transfer_resumes_after_receiver_restart() {
     let cluster = TestCluster::new("resume-restart");
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
-    cluster.cut_in_the_middle();
+    let before_cut = cluster.cut_in_the_middle(&pair);
     stop([straggler]);
     let straggler = cluster.start(STRAGGLER, Journal::default());
     cluster.proxy.mend();
     assert_caught_up(&straggler, &pair[0]);
-    cluster.assert_little_was_resent();
+    cluster.assert_little_was_resent(before_cut);
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn snapshot_transfer_resumes_under_new_leader() {
     let cluster = TestCluster::new("resume-leader");
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
-    cluster.cut_in_the_middle();
+    let before_cut = cluster.cut_in_the_middle(&pair);
     let before = leader(&pair.each_ref());
     let next = ReplicaId(2 - before as u64);
     until("the other replica is the leader", || {
@@ -35,7 +35,7 @@ fn snapshot_transfer_resumes_under_new_leader() {
     });
     cluster.proxy.mend();
     assert_caught_up(&straggler, &pair[0]);
-    cluster.assert_little_was_resent();
+    cluster.assert_little_was_resent(before_cut);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn streamed_snapshot_transfer_resumes() {
         assert_eq!(outcome(pair[0].propose("+1".into())), Ok(total));
     }
     let straggler = start(STRAGGLER);
-    cluster.cut_in_the_middle();
+    let before_cut = cluster.cut_in_the_middle(&pair);
     stop([straggler]);
     let straggler = start(STRAGGLER);
     cluster.proxy.mend();
@@ -69,5 +69,5 @@ fn streamed_snapshot_transfer_resumes() {
         applied < total,
         "the replica should have caught up from a snapshot"
     );
-    cluster.assert_little_was_resent();
+    cluster.assert_little_was_resent(before_cut);
 }
