@@ -2,7 +2,7 @@
 //!
 //! The leader keeps one estimate per follower and sends it with each request, so a distant member
 //! does not affect the timeouts of the others. A replica without a leader measures the replies to
-//! its vote requests. Only replies are samples, so silence changes nothing.
+//! its vote requests. Only late messages raise an estimate, and silence never does.
 //!
 //! Like TCP's estimator (RFC 6298), it at most doubles per round trip. It follows the recent
 //! maximum instead of the mean, because the delays on a lossy connection are rare and long.
@@ -47,9 +47,17 @@ impl Estimator {
     pub(crate) fn raise(&mut self, now: u64, sent: u64, timing: Timing) {
         let required = required(now, sent);
         if required > self.estimate && Some(sent) >= self.raised_at {
-            let limit = timing.election_nanos().max(2 * self.estimate);
+            let limit = self.doubled(timing);
             (self.estimate, self.raised_at) = (required.min(limit), Some(now));
         }
+    }
+
+    /// Returns the highest estimate that one step can reach.
+    pub(crate) fn doubled(&self, timing: Timing) -> u64 {
+        timing
+            .election_nanos()
+            .max(2 * self.estimate)
+            .min(TIMEOUT_MAX)
     }
 
     /// Ignores the delay of the requests that were sent before a follower's first reply, because

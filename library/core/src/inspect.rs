@@ -193,6 +193,7 @@ impl Raft {
             candidate.request.sent = 0;
         }
         if let ServerState::Leader(leader) = &mut self.state {
+            leader.has_seen_late_entries = false;
             times.push(&mut leader.committed_at);
             times.extend(leader.probes.values_mut().map(|it| &mut it.progress_at));
             times.push(&mut leader.no_priority_transfer_before);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::estimator::{Estimator, TIMEOUT_MAX};
 use crate::message::Body;
-use crate::progress::{Progress, STALL_TIMEOUTS};
+use crate::progress::{Progress, STALL_TIMEOUTS, transfer_time};
 use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
@@ -41,6 +41,8 @@ pub(crate) struct Leader {
     pub(crate) no_priority_transfer_before: u64,
     /// The probes of requested changes, by their new voters.
     pub(crate) probes: BTreeMap<Vec<ReplicaId>, Probe>,
+    /// Whether large entries from an earlier leader have arrived in this term.
+    pub(crate) has_seen_late_entries: bool,
 }
 
 /// A committed index that the leader's own disk has not synced yet.
@@ -55,7 +57,7 @@ codec_struct! {
     DiskLag { index, since }
     Leader {
         progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_lag, committed_at, last_at_heartbeat,
-        no_priority_transfer_before, probes
+        no_priority_transfer_before, probes, has_seen_late_entries
     }
 }
 
@@ -174,6 +176,21 @@ impl Leader {
             Some(StepDown::NoProgress)
         } else {
             None
+        }
+    }
+
+    /// Raises the timeouts, once per term, if large entries arrive from an earlier leader. They may
+    /// have filled a queue and delayed its heartbeats, which would recur when they are proposed again.
+    pub(crate) fn handle_stale_message(&mut self, common: &Common, body: &Body) {
+        let Body::AppendEntries(append) = body else {
+            return;
+        };
+        let bytes = append.entries.iter().map(Entry::bytes).sum();
+        if transfer_time(bytes) > common.election_timeout() && !self.has_seen_late_entries {
+            self.has_seen_late_entries = true;
+            for peer in self.progress.values_mut() {
+                peer.estimator.estimate = peer.estimator.doubled(common.config.timing);
+            }
         }
     }
 

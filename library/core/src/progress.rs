@@ -298,6 +298,7 @@ impl Progress {
     }
 }
 
-fn transfer_time(bytes: usize) -> u64 {
+/// Returns the nanoseconds that `bytes` take at the lowest supported bandwidth.
+pub(crate) fn transfer_time(bytes: usize) -> u64 {
     bytes as u64 * (1_000_000_000 / BANDWIDTH_MIN)
 }

@@ -358,7 +358,10 @@ impl Raft {
             // The sender's data directory has already been bound.
             Body::Readmit { .. } => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
-            body if term < self.common.term => self.common.reject_stale_term(from, body),
+            body if term < self.common.term => {
+                self.if_leader(|leader, common| leader.handle_stale_message(common, &body));
+                self.common.reject_stale_term(from, body);
+            }
             body => {
                 if self.adopt_term(from, term, body.is_from_leader()) {
                     self.handle_in_term(from, body);

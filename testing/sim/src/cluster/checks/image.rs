@@ -68,7 +68,7 @@ impl LogImage {
         }
     }
 
-    fn begin_at(&mut self, base: &SnapshotMeta) {
+    pub(super) fn begin_at(&mut self, base: &SnapshotMeta) {
         let Position { index, term } = base.position;
         if self.term_at(index) == Some(term) {
             self.terms

@@ -66,6 +66,19 @@ impl ExpectedContent {
     /// Returns whether `found` is a possible result of a crash on a disk that held `log`.
     fn may_leave(&self, log: &LogImage, found: &LogImage) -> bool {
         let mut log = log.clone();
+        // On a full disk, the WAL stores a compaction ahead of the other writes, to make room.
+        let base = found.base.position;
+        let is_pending = self
+            .unfinished
+            .iter()
+            .any(|write| write.base.as_deref() == Some(&found.base));
+        if is_pending && log.term_at(base.index) == Some(base.term) {
+            let mut compacted = log.clone();
+            compacted.begin_at(&found.base);
+            if compacted == *found {
+                return true;
+            }
+        }
         let mut unfinished = self.unfinished.iter();
         while log != *found {
             let Some(write) = unfinished.next() else {
