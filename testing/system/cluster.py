@@ -133,6 +133,17 @@ class Member(Process):
         shutil.rmtree(self.data.parent)
         self.data.parent.mkdir()
 
+    def corrupt_log(self):
+        """Kills the member, and flips a bit in its log."""
+        self.kill()
+        segment = min(path for path in self.data.rglob("0*.log") if (path.parent / "manifest").exists())
+        with segment.open("r+b") as file:
+            # This offset is in one of the first batches, so it cannot be part of a torn write.
+            file.seek(150)
+            byte = file.read(1)[0]
+            file.seek(150)
+            file.write(bytes([byte ^ 1]))
+
     def request(self, path, body, timeout=60):
         """Sends a request to the JSON gateway. Raises one of `REQUEST_ERRORS` if it fails."""
         with urllib.request.urlopen(f"{self.client_url}/v3/{path}", json.dumps(body).encode(), timeout) as response:

@@ -1,6 +1,7 @@
 //! The requests that a stopped member sends during a repair.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
@@ -9,11 +10,19 @@ use little_raft_engine::startup_decision::PeerReply;
 
 use super::blocking::{BlockingClient, after, read};
 use super::request::{Demotion, Failure, Request};
+use crate::transport::Cluster;
 
 /// The time after which an unresponsive replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
 
 impl BlockingClient {
+    /// Returns a client for idempotent requests to one peer, which needs no search for a replica.
+    pub(crate) fn for_peer(cluster: Arc<dyn Cluster>, address: &str) -> Self {
+        let client = Self::new(cluster, [address]);
+        client.router.select(address, Vec::new());
+        client
+    }
+
     /// Requests that the cluster demote this member to learner, and waits until that is committed.
     pub(crate) fn demote(&self, demotion: &Demotion) -> Result<(), Failure> {
         let request = Request::Demote(demotion.clone());

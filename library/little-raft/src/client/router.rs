@@ -161,7 +161,7 @@ impl Router {
     }
 
     /// Uses the replica at `address` from now on, and adopts its list of the members' addresses.
-    fn select(&self, address: &str, members: Vec<String>) {
+    pub(super) fn select(&self, address: &str, members: Vec<String>) {
         let State { known, current, .. } = &mut *self.lock();
         *current = Some(address.to_owned());
         known.retain(|candidate| members.contains(candidate) || self.seeds.contains(candidate));

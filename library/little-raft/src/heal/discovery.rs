@@ -41,6 +41,9 @@ impl ForeignPeers {
 }
 
 impl RemotePeers {
+    /// A timeout for [`probe`](Self::probe) that covers a new connection on a slow network.
+    pub const SLOW_PROBE: Duration = Duration::from_secs(10);
+
     /// Queries all addresses concurrently, and returns the replies that arrive in time.
     pub fn probe<'a>(
         &self,
@@ -50,7 +53,7 @@ impl RemotePeers {
         let deadline = Instant::now() + timeout;
         let (sender, replies) = mpsc::channel();
         for address in addresses {
-            let client = BlockingClient::new(self.0.clone(), [address]);
+            let client = BlockingClient::for_peer(self.0.clone(), address);
             let (sender, thread) = (sender.clone(), thread::Builder::new());
             let query = move || client.about().map(|about| sender.send(about));
             if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
@@ -75,7 +78,7 @@ impl Discovery {
 
     pub(crate) fn probe_foreign_peers(&self) -> Vec<PeerReply> {
         let addresses = self.foreign_peers.lock().clone();
-        self.peers.probe(&addresses, PROBE_TIMEOUT)
+        self.peers.probe(&addresses, RemotePeers::SLOW_PROBE)
     }
 
     pub(crate) fn facts<'a>(

@@ -49,7 +49,7 @@ impl RemotePeers {
     }
 
     fn client(&self, peer: &Member) -> BlockingClient {
-        BlockingClient::new(self.0.clone(), [&peer.address])
+        BlockingClient::for_peer(self.0.clone(), &peer.address)
     }
 }
 

@@ -19,10 +19,10 @@ use crate::config::{Config, DEFAULT_TOKEN, authority, is_same_endpoint};
 use crate::data_dir::log_dir;
 
 /// How long a joining member waits for a peer that has a leader.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
+const JOIN_TIMEOUT: Duration = RemotePeers::SLOW_PROBE;
 /// The maximum time by which unresponsive peers delay the first start of an initial member.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// The interval between later probes, which is also their timeout.
+/// The interval between later probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the entry that a running cluster has for this member, if the member is starting empty.
@@ -112,7 +112,7 @@ fn stop_if_misidentified<M: RawStateMachine>(
         status.last == 0 && status.leader.is_none() && status.stopped.is_none()
     };
     while is_unused() {
-        let listed = probe(config, PROBE_INTERVAL);
+        let listed = probe(config, RemotePeers::SLOW_PROBE);
         if let Some(listed) = listed.filter(|listed| listed.id != config.id && is_unused()) {
             return replica.stop().wait().ok().map(|()| listed);
         }

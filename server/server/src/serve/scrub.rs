@@ -20,7 +20,6 @@ const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The intervals at which a postponed repair is reconsidered, and at which it is logged.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RETRIES_PER_WARNING: u64 = 60;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
 /// triggers a repair. A repair takes this member out of service, so that is postponed until
@@ -79,7 +78,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 /// state. Blocks while it queries them.
 pub(super) fn is_dispensable(status: &Status, peers: &RemotePeers) -> bool {
     let is_ready = |member: &&Member| {
-        let replies = peers.probe([&member.address], PROBE_TIMEOUT);
+        let replies = peers.probe([&member.address], RemotePeers::SLOW_PROBE);
         replies.iter().any(|peer| {
             peer.cluster == status.cluster_id
                 && peer.has_leader

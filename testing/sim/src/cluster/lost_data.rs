@@ -128,10 +128,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn prepare_directory(&mut self, id: u64) {
         if self.disks.is_some() {
             self.host(id).setup.bootstrap.directory_id = self.random.next() | 1;
-        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.log_files(id).is_empty() {
+        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.is_moved_aside(id) {
             self.give_new_directory(id);
             self.data_loss = Some(DataLoss::Healing(id));
         }
+    }
+
+    /// Returns whether a repair has moved all files. The marker of a divergence is moved last.
+    fn is_moved_aside(&self, id: u64) -> bool {
+        let marker = Path::new(LOG_DIR).join("diverged");
+        self.log_files(id).is_empty() && !self.hosts[&id].disk.paths().contains(&marker)
     }
 
     /// Records that a stopped replica has no log, and creates a new data directory at its next
