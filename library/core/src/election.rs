@@ -165,6 +165,8 @@ impl Raft {
             common.report_rejection(from, rejection);
         } else if common.vote.is_none() {
             common.vote_for(vote);
+            // The first heartbeat of a distant candidate takes a round trip to arrive.
+            common.estimator.adopt(request.estimate, 0);
             common.reset_election_timer();
         }
         // Persist the vote before replying, even if the request is a duplicate.
@@ -300,6 +302,7 @@ impl Common {
         RequestVote {
             number: self.outbox.next_number(),
             sent: self.now.monotonic,
+            estimate: self.estimator.estimate,
             kind: VoteKind::PreVote,
             last: self.log.last(),
         }
@@ -354,7 +357,7 @@ impl Common {
     }
 
     /// Returns the time since the last message from a leader.
-    fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         Duration::from_nanos(self.now.monotonic.saturating_sub(self.last_contact))
     }
 }

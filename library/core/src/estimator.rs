@@ -27,12 +27,19 @@ pub(crate) struct Estimator {
 codec_struct! { Estimator { estimate, raised_at } }
 
 impl Estimator {
-    /// Adopts an estimate that was made elsewhere.
+    /// Starts from an existing estimate.
     pub(crate) fn new(estimate: u64) -> Self {
         Self {
             estimate: estimate.min(TIMEOUT_MAX),
             raised_at: None,
         }
+    }
+
+    /// Adopts a peer's estimate. A lower one takes effect gradually, because a new leader has not
+    /// measured anything yet. `elapsed` is the time since the previous one.
+    pub(crate) fn adopt(&mut self, estimate: u64, elapsed: u64) {
+        self.decay(0, elapsed);
+        *self = Self::new(self.estimate.max(estimate));
     }
 
     /// Returns the effective election timeout.
@@ -52,7 +59,7 @@ impl Estimator {
         }
     }
 
-    /// Returns the highest estimate that one step can reach.
+    /// Returns the limit of the next increase.
     pub(crate) fn doubled(&self, timing: Timing) -> u64 {
         timing
             .election_nanos()
@@ -68,7 +75,11 @@ impl Estimator {
 
     /// Lowers the estimate if a reply is early. `elapsed` is the time since the previous sample.
     pub(crate) fn lower(&mut self, now: u64, sent: u64, elapsed: u64) {
-        let excess = self.estimate.saturating_sub(required(now, sent));
+        self.decay(required(now, sent), elapsed);
+    }
+
+    fn decay(&mut self, target: u64, elapsed: u64) {
+        let excess = self.estimate.saturating_sub(target);
         self.estimate -= excess / (1 + DECAY / elapsed.max(1));
     }
 }

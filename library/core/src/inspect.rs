@@ -190,7 +190,7 @@ impl Raft {
             times.push(until);
         }
         if let ServerState::Candidate(candidate) = &mut self.state {
-            candidate.request.sent = 0;
+            (candidate.request.sent, candidate.request.estimate) = (0, 0);
         }
         if let ServerState::Leader(leader) = &mut self.state {
             leader.has_seen_late_entries = false;

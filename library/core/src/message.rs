@@ -125,6 +125,8 @@ pub struct RequestVote {
     pub number: u64,
     /// The time at which the request was made, on the candidate's monotonic clock.
     pub sent: u64,
+    /// The election timeout that the candidate's round trips require, in nanoseconds.
+    pub estimate: u64,
     /// The kind of vote.
     pub kind: VoteKind,
     /// The candidate's last log entry.
@@ -372,7 +374,7 @@ codec_struct! {
         cluster, instance, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
     }
     Stamp { number, sent, round, estimate }
-    RequestVote { number, sent, kind, last }
+    RequestVote { number, sent, estimate, kind, last }
     RequestVoteReply { number, sent, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }

@@ -463,12 +463,13 @@ impl Raft {
         // The leader's message passed the identity checks. This means that the leader has either
         // bound this replica's id to this data directory or not bound the id yet.
         self.common.end_bootstrap();
+        if stamp > self.common.follower.last_request {
+            let elapsed = nanos(self.common.silence());
+            self.common.estimator.adopt(stamp.estimate, elapsed);
+        }
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;
         self.common.crash = None;
-        if stamp > self.common.follower.last_request {
-            self.common.estimator = Estimator::new(stamp.estimate);
-        }
         self.common.reset_election_timer();
     }
 

@@ -322,6 +322,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             kind: vote_kind(u)?,
             last: position(u)?,
             sent: number(u)?,
+            estimate: number(u)?,
         }),
         1 => Body::RequestVoteReply(RequestVoteReply {
             number: number(u)?,

@@ -26,13 +26,13 @@ impl Envelope {
             reply.applied = 0;
         }
         // The model chooses which timer fires, so measured delays would only multiply the states.
-match &mut message.body {
-Body::RequestVote(request) => request.sent = u64::MAX,
-Body::AppendEntries(append) => append.stamp.estimate = 0,
-Body::Heartbeat(heartbeat) => heartbeat.stamp.estimate = 0,
-_ => {}
-}
-let sent = moment(&mut message.body).map_or(0, std::mem::take);
+        match &mut message.body {
+            Body::RequestVote(request) => (request.sent, request.estimate) = (u64::MAX, 0),
+            Body::AppendEntries(append) => append.stamp.estimate = 0,
+            Body::Heartbeat(heartbeat) => heartbeat.stamp.estimate = 0,
+            _ => {}
+        }
+        let sent = moment(&mut message.body).map_or(0, std::mem::take);
         let mut hasher = DefaultHasher::new();
         message.hash(&mut hasher);
         if let Some(there) = moment(&mut message.body) {

@@ -208,6 +208,7 @@ impl Any {
                 kind: self.vote_kind(),
                 last: self.position(),
                 sent: self.number(),
+                estimate: self.number(),
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 number: self.number(),

@@ -365,6 +365,7 @@ impl Any {
                 kind: ballots[self.below(3) as usize],
                 last: self.position(raft),
                 sent: 0,
+                estimate: 0,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 number,

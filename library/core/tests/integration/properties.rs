@@ -487,6 +487,7 @@ fn election_timeout_doubles_without_a_leader() {
             kind: VoteKind::Vote,
             last: Position::new(1, 1),
             sent: 0,
+            estimate: 0,
         };
         raft.step(
             now,

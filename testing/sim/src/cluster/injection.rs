@@ -165,6 +165,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             forged.term = highest;
             forged.body = Body::RequestVote(RequestVote {
                 sent: 0,
+                estimate: 0,
                 number: self.random.next(),
                 kind: self
                     .random

@@ -114,6 +114,7 @@ fn two_directories_do_not_share_a_vote() {
             kind: VoteKind::Vote,
             last: Position::new(100, 1),
             sent: 0,
+            estimate: 0,
         };
         let reply = voter
             .receive(Message {

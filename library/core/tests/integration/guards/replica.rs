@@ -60,6 +60,7 @@ pub fn pre_vote(id: u64) -> Message {
         kind: VoteKind::PreVote,
         last: Position::new(100, 1),
         sent: 0,
+        estimate: 0,
     };
     from(id, Body::RequestVote(request))
 }
