@@ -255,8 +255,11 @@ impl Leader {
         self.reached_by_quorum(common, own, |peer| {
             if peer.match_index >= next {
                 now
-            } else {
+            } else if counts {
                 peer.receiving_at()
+            } else {
+                // A stalled disk may also have stopped the transfer, so assume no progress.
+                peer.advanced_at.unwrap_or(0)
             }
         })
     }

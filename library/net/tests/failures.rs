@@ -105,7 +105,11 @@ fn slow_and_idle_connections_are_kept() {
 #[test]
 fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
     let one = start(listen(), hello(1), peers([(2, "127.0.0.1:1")]));
-    let two = start(listen(), hello(2), peers([(1, &one.address)]));
+    let two = start(
+        listen().reached_at("127.0.0.1:1"),
+        hello(2),
+        peers([(1, &one.address)]),
+    );
     two.tcp.send(ReplicaId(1), read(2, 1, 1));
     one.recorder.wait_messages(1);
     // The first refusals may be from dials that ended before the peer had connected.

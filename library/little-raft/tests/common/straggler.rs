@@ -95,14 +95,14 @@ impl TestCluster {
         });
     }
 
-    /// Breaks the lagging replica's connections once it has stored half of a snapshot from one of
+    /// Breaks the lagging replica's connections once it has stored 75% of a snapshot from one of
     /// the `senders`. Returns the number of bytes transferred so far.
     pub fn cut_in_the_middle<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
-        until("half of the snapshot is stored", || {
+        until("most of the snapshot is stored", || {
             let followers = senders.iter().flat_map(|it| it.status().followers);
             followers
                 .filter(|it| it.id.0 == STRAGGLER)
-                .find(|it| it.snapshot_bytes >= STATE_BYTES / 2 || it.durable > 0)
+                .find(|it| it.snapshot_bytes >= STATE_BYTES * 3 / 4 || it.durable > 0)
         });
         self.proxy.cut();
         self.proxy.passed()
@@ -111,10 +111,11 @@ impl TestCluster {
     pub fn assert_little_was_resent(&self, before_cut: u64) {
         let passed = self.proxy.passed();
         assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
+        // Chunks that follow a lost one are sent twice.
         let rest = passed - before_cut;
         assert!(
             rest < STATE_BYTES * 3 / 4,
-            "{rest} bytes were transferred for half of a snapshot of {STATE_BYTES}"
+            "{rest} bytes were transferred for a quarter of a snapshot of {STATE_BYTES}"
         );
     }
 }

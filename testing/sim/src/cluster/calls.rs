@@ -31,6 +31,8 @@ pub(super) struct Call {
     version: u32,
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
+    /// Whether the host was slow, and had committed entries left to apply.
+    is_lagging: bool,
 }
 
 impl Call {
@@ -61,6 +63,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             term: running.raft().term(),
             version: self.ledger.open().upgrade.version,
             only_in: None,
+            is_lagging: seat.is_slow && running.raft().applied() < running.raft().committed(),
         })
     }
 
@@ -86,7 +89,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
-                ProposeError::Busy => self.environment.has_little_room(),
+                ProposeError::Busy => self.environment.has_little_room() || then.is_lagging,
                 ProposeError::Repairing => {
                     self.disks.is_some() || self.checks.has_lost_directory(then.incarnation.id)
                 }

@@ -25,6 +25,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let members = self.members();
         let id = self.random.pick(&members);
+        // The previous scenario may have left a replacement unfinished.
+        let mut replaced = self
+            .checks
+            .members()
+            .members
+            .iter()
+            .filter_map(|it| it.replaces);
+        if replaced.any(|it| it.0 == id) {
+            return Ok(());
+        }
         for _ in 0..self.random.between(1, 3) {
             self.corrupt_log_or_snapshot(id);
         }

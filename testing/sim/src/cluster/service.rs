@@ -22,7 +22,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if members.is_empty() {
             return Ok(());
         }
-        let before = self.clients.counts;
+        let (before, data_loss) = (self.clients.counts, self.data_loss.clone());
         for _ in 0..COMMANDS {
             let id = self.random.pick(&members);
             self.ask_for_command(id);
@@ -30,6 +30,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(after)?;
         }
         self.pass(2 * SECOND)?;
+        if self.data_loss != data_loss {
+            // The commands have revealed latent corruption, so a fault was still active.
+            self.settle()?;
+            return self.serve_all();
+        }
         let now = self.clients.counts;
         let applied = now.applied - before.applied;
         // Tolerate some `Busy` errors, because a few concurrent commands can reach a low limit on

@@ -38,6 +38,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let delay = self.random.pick(&[0, 0, SECOND]);
         self.pass(delay)?;
 
+        let last = self.hosts[&leader].durable.look().last();
         self.propose_change(leader, vec![Change::Remove(ReplicaId(removed))], None);
         self.step_until(|world| world.changes.is_empty())?;
         let is_removed = self.checks.members().member(ReplicaId(removed)).is_none();
@@ -48,6 +49,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("failed member removed");
         } else if !is_removed {
             self.reach("removal rejected beside a fault");
+        }
+        // If compaction has let the member store new entries, filling up again is a further fault.
+        if kind == Fault::FullDisk && self.hosts[&failed].durable.look().last() > last {
+            self.hosts[&failed].disk.set_room(None);
         }
         members.retain(|id| ![failed, removed].contains(id));
         self.commit_without(failed, &members)

@@ -88,7 +88,7 @@ impl LogImage {
     }
 
     /// Returns the position of the last entry.
-    pub(super) fn last(&self) -> Position {
+    pub(in crate::cluster) fn last(&self) -> Position {
         let index = self.base.position.index + self.terms.len() as u64;
         let term = self.terms.back().unwrap_or(&self.base.position.term);
         Position::new(index, *term)
