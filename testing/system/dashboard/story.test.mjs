@@ -76,7 +76,7 @@ test('a new user writes a key, kills the leader and sees the failover explained'
       await heading('1 of 3 is down: writes continue');
       const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
       await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-      await why.getByText(`started an election: no message from leader replica ${leader} for`).waitFor();
+      await why.getByText(`started an election: leader replica ${leader} has closed its connections`).first().waitFor();
       await paint(page);
       await button('Get').click();
       await answers.getByText('greeting = hello').waitFor();
@@ -90,7 +90,7 @@ test('a new user writes a key, kills the leader and sees the failover explained'
 
     await withProgram(['replay', ...['1', '2', '3'].map(name => join(dir, name))], async page => {
       const events = page.getByRole('list', { name: 'Events' });
-      const cause = events.getByRole('button', { name: /started an election: no message from leader / }).first();
+      const cause = events.getByRole('button', { name: /started an election: leader .* has closed its connections/ }).first();
       await cause.click();
       await cause.and(page.locator('[aria-current]')).waitFor();
       const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();

@@ -87,8 +87,10 @@ fn raft(event: &RaftEvent) -> String {
         RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        RaftEvent::Campaigns(Campaign::Crash(leader)) => { format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接") }
-RaftEvent::VoteRejected(candidate, reason) => {
+        RaftEvent::Campaigns(Campaign::Crash(leader)) => {
+            format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
+        }
+        RaftEvent::VoteRejected(candidate, reason) => {
             format!("拒绝投票给 {candidate}：{}", rejected(*reason))
         }
         RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
