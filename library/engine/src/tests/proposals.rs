@@ -241,6 +241,7 @@ fn lost_forward_is_detected_by_next_proposal_or_noop() {
     assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
     let gap = Body::ForwardRejected(c.number, Rejection::Gap(a.number));
     follower.receive(gap.clone());
+    follower.append(&[&a], 0);
     let [_, c] = follower.forwarded(["b", "c"]);
     // A duplicate of that rejection must not affect the new attempts.
     follower.receive(gap);
@@ -250,6 +251,21 @@ fn lost_forward_is_detected_by_next_proposal_or_noop() {
     let [noop] = follower.forwarded([""]);
     assert_eq!(noop.proposal.after, c.number);
     follower.receive(Body::ForwardRejected(noop.number, Rejection::Gap(a.number)));
+    let [b] = follower.forwarded(["b"]);
+    follower.append(&[&b], 0);
+    follower.forwarded(["c"]);
+}
+
+#[test]
+fn each_gap_halves_the_number_of_forwarded_commands() {
+    let mut follower = Follower::new();
+    let _waits = ["a", "b", "c", "d"].map(|command| follower.propose(command));
+    let [.., d] = follower.forwarded(["a", "b", "c", "d"]);
+    follower.receive(Body::ForwardRejected(d.number, Rejection::Gap(0)));
+    let [_, b] = follower.forwarded(["a", "b"]);
+    follower.receive(Body::ForwardRejected(b.number, Rejection::Gap(0)));
+    let [a] = follower.forwarded(["a"]);
+    follower.append(&[&a], 0);
     follower.forwarded(["b", "c"]);
 }
 

@@ -1,4 +1,4 @@
-//! Tests for requests on a slow or unreliable network.
+//! Tests for request timeouts on a slow network.
 
 use super::*;
 
@@ -23,27 +23,5 @@ fn raised_election_timeout_extends_only_default_deadlines() {
             .ended
             .wake_all();
         assert_eq!(requests.each_ref().map(|it| it.is_ready()), have_expired);
-    }
-}
-
-#[test]
-fn each_gap_halves_the_number_of_forwarded_commands() {
-    let mut engine = engine(Duration::from_secs(1));
-    engine.step(START, EngineInput::message(heartbeat().into()));
-    let _pending = [(); 8].map(|()| {
-        let (answer, pending) = Answer::new();
-        let submission = Submission::command(bytes::Bytes::new(), answer);
-        engine.step(START, EngineInput::Propose(submission));
-        pending
-    });
-    for expected in [8, 4, 2, 1, 1] {
-        let messages = engine.take_outputs(START).messages;
-        let numbers = Vec::from_iter(messages.iter().filter_map(|message| match &message.body {
-            Body::Forward(forward) => Some(forward.number),
-            _ => None,
-        }));
-        assert_eq!(numbers.len(), expected);
-        let gap = Body::ForwardRejected(numbers[expected - 1], little_raft_core::Rejection::Gap(0));
-        engine.step(START, EngineInput::message(from_2(&engine, gap).into()));
     }
 }
