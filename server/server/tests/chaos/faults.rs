@@ -132,6 +132,8 @@ impl Fault {
     /// Degrades all links from some servers.
     fn worsen(self, cluster: &Cluster, places: &[usize], random: &mut Random) -> String {
         let from = &places[..random.between(1, COUNT as u64) as usize];
+        let journal = &cluster.journal;
+        journal.degraded_at.get_or_init(|| journal.elapsed());
         let mut worse = Link::default();
         match self {
             Self::Late => {

@@ -1,11 +1,13 @@
 //! The log of injected faults, and the shared clock of a run.
 
 use std::fmt;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 pub struct Journal {
     begun: Instant,
+    /// When a link was first degraded, which may raise the election timeouts.
+    pub degraded_at: OnceLock<Duration>,
     lines: Mutex<Vec<(Duration, String)>>,
 }
 
@@ -13,6 +15,7 @@ impl Journal {
     pub fn new() -> Self {
         Self {
             begun: Instant::now(),
+            degraded_at: OnceLock::new(),
             lines: Mutex::default(),
         }
     }

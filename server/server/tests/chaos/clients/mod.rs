@@ -92,7 +92,7 @@ impl Clients {
             counts += &format!(", {} events", received.len());
         }
         fencing::check(held)?;
-        leases::check(&rented, &beats)?;
+        leases::check(&rented, &beats, cluster.journal.degraded_at.get().copied())?;
         Ok(counts)
     }
 }

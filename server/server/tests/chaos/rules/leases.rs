@@ -7,6 +7,9 @@ use std::time::Duration;
 
 /// The time allowed for a leader to revoke an expired lease.
 const DELAY: Duration = Duration::from_secs(2);
+/// The same on a slow network. The leader waits up to an effective election timeout (10 s) for late
+/// renewals, and may first finish such a wait for another lease.
+const SLOW_DELAY: Duration = Duration::from_secs(22);
 /// The tolerance for early expiry: a lease may expire early by its TTL divided by this value. The
 /// tolerance is needed because a new leader's clock may lag by one message delay, and then runs 10%
 /// faster until it has caught up.
@@ -38,8 +41,12 @@ pub struct Beat {
     pub term: u64,
 }
 
-/// Checks all leases of a run.
-pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
+/// Checks all leases of a run, whose network was fast until `degraded_at`.
+pub fn check(
+    leases: &[Lease],
+    beats: &[Beat],
+    degraded_at: Option<Duration>,
+) -> Result<(), String> {
     leases.iter().try_for_each(|lease| {
         let (sent, answered) = lease.renewed;
         let least = lease.ttl - lease.ttl / FASTER;
@@ -52,7 +59,9 @@ pub fn check(leases: &[Lease], beats: &[Beat]) -> Result<(), String> {
             return Ok(());
         };
         let led = led(beats, answered, there);
-        if led > lease.ttl + DELAY {
+        let is_slow = degraded_at.is_some_and(|at| at < there);
+        let delay = if is_slow { SLOW_DELAY } else { DELAY };
+        if led > lease.ttl + delay {
             Err(format!(
                 "a key outlived its lease although the leader was stable for {led:?}: {lease:?}"
             ))
@@ -113,29 +122,32 @@ mod tests {
 
     #[test]
     fn timely_expiry_passes() {
-        assert_eq!(check(&[lease(13, 14)], &beats(&[0], 0..0)), Ok(()));
+        assert_eq!(check(&[lease(13, 14)], &beats(&[0], 0..0), None), Ok(()));
     }
 
     #[test]
     fn early_expiry_is_detected() {
-        assert!(check(&[lease(11, 12)], &beats(&[0], 0..0)).is_err());
+        assert!(check(&[lease(11, 12)], &beats(&[0], 0..0), None).is_err());
     }
 
     #[test]
     fn late_expiry_is_detected() {
-        assert!(check(&[lease(16, 17)], &beats(&[0], 0..0)).is_err());
+        assert!(check(&[lease(16, 17)], &beats(&[0], 0..0), None).is_err());
     }
 
     #[test]
     fn leader_change_or_outage_may_delay_expiry() {
-        assert_eq!(check(&[lease(16, 17)], &beats(&[0, 12], 0..0)), Ok(()));
-        assert!(check(&[lease(18, 19)], &beats(&[0, 12], 0..0)).is_err());
-        assert_eq!(check(&[lease(16, 17)], &beats(&[0], 11..13)), Ok(()));
-        assert!(check(&[lease(18, 19)], &beats(&[0], 11..13)).is_err());
+        assert_eq!(
+            check(&[lease(16, 17)], &beats(&[0, 12], 0..0), None),
+            Ok(())
+        );
+        assert!(check(&[lease(18, 19)], &beats(&[0, 12], 0..0), None).is_err());
+        assert_eq!(check(&[lease(16, 17)], &beats(&[0], 11..13), None), Ok(()));
+        assert!(check(&[lease(18, 19)], &beats(&[0], 11..13), None).is_err());
         let unknown = Lease {
             has_unknown_renewals: true,
             ..lease(16, 17)
         };
-        assert_eq!(check(&[unknown], &beats(&[0], 0..0)), Ok(()));
+        assert_eq!(check(&[unknown], &beats(&[0], 0..0), None), Ok(()));
     }
 }
