@@ -252,7 +252,8 @@ fn large(bytes: usize) -> PutRequest {
 /// A request of the maximum configurable size must still fit in a message between replicas.
 #[test]
 fn maximum_request_size_can_be_replicated() {
-    let three = Server::three_with(&["--max-request-bytes=16777216"]);
+    // The request timeout is derived from the initial election timeout.
+    let three = Server::three_with(&["--max-request-bytes=16777216", "--election-timeout=3000"]);
     block_on(async {
         disable_elections(three.iter().map(Server::client)).await;
         let mut kv = three[0].kv().await;
