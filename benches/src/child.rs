@@ -202,7 +202,9 @@ fn probe(replica: &Replica<Counter>) -> Value {
     }
 }
 
-struct Counter(u64);
+/// A state machine that counts its commands.
+#[derive(Default)]
+pub struct Counter(pub u64);
 
 impl RawStateMachine for Counter {
     type Kind = InMemory;

@@ -7,7 +7,7 @@ mod group;
 mod options;
 mod report;
 
-pub use child::{WriteStats, run_replica_if_child};
+pub use child::{Counter, WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
 pub use group::{Group, Member, MemberStatus, RECORD_BYTES};
 pub use little_raft_launcher::{Addresses, Product, Server};

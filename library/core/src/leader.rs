@@ -180,7 +180,8 @@ impl Leader {
     }
 
     /// Raises the timeouts, once per term, if large entries arrive from an earlier leader. They may
-    /// have filled a queue and delayed its heartbeats, which would recur when they are proposed again.
+    /// have filled a queue and delayed its heartbeats, which would recur when they are proposed
+    /// again.
     pub(crate) fn handle_stale_message(&mut self, common: &Common, body: &Body) {
         let Body::AppendEntries(append) = body else {
             return;
@@ -249,7 +250,6 @@ impl Leader {
         // Count the leader toward the quorum, except when its disk lacks the next entry and the
         // followers form a quorum on their own. The exception exists because a different leader
         // would then be able to commit.
-
         let counts = common.log.durable() >= next || !self.followers_form_quorum(common);
         let own = if counts { now } else { 0 };
         self.reached_by_quorum(common, own, |peer| {

@@ -119,7 +119,7 @@ impl Inbox {
     /// starts an election within milliseconds instead of waiting for the election timeout.
     ///
     /// Call this method when the peer's connection has closed *and* a new one is refused. A
-    /// timeout, a failed lookup or a full queue is no evidence of a crash. False reports never
+    /// timeout, a failed lookup or a full queue does not indicate a crash. False reports never
     /// affect safety, but cause a needless election if a majority makes them.
     pub fn crashed(&self, peer: ReplicaId) {
         self.target.crashed(peer);

@@ -5,38 +5,12 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use little_raft::Replica;
+use little_raft::raw::Bytes;
 use little_raft::status::State;
-use little_raft::{Context, Replica};
+use little_raft_benches::Counter;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-
-struct Counter(u64);
-
-impl RawStateMachine for Counter {
-    type Kind = InMemory;
-    type Command = Bytes;
-    type Response = u64;
-    type Snapshot = Vec<u8>;
-
-    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
-
-    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
-        self.0 += 1;
-        Ok(self.0)
-    }
-
-    fn snapshot(&self) -> io::Result<Vec<u8>> {
-        Ok(self.0.to_le_bytes().into())
-    }
-
-    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut bytes = [0; 8];
-        snapshot.read_exact(&mut bytes)?;
-        self.0 = u64::from_le_bytes(bytes);
-        Ok(())
-    }
-}
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -47,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let replica = Replica::builder(id.parse::<u64>()?)
         .members((1u64..).zip(addresses.to_vec()))
         .data_dir(dir)
-        .start(|| Counter(0))?;
+        .start(Counter::default)?;
     for line in io::stdin().lines() {
         let numbers: Result<Vec<u64>, _> = line?.split(' ').map(str::parse).collect();
         let [clients, size, pause, millis] = numbers?[..] else {

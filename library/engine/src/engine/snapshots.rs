@@ -90,7 +90,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.events
                 .add(Event::SendingSnapshot(to, reader.label.base().position));
         }
-        let election = self.election_nanos();
+        let election = self.effective_timeout_nanos();
         let sender = &mut self.snapshot_sender;
         sender.handle_snapshot_read(now.monotonic, election, to, reading);
     }
@@ -101,7 +101,7 @@ impl<M: RawStateMachine> Engine<M> {
         now: Now,
         replies: Vec<(ReplicaId, InstallSnapshotReply)>,
     ) {
-        let (now, election) = (now.monotonic, self.election_nanos());
+        let (now, election) = (now.monotonic, self.effective_timeout_nanos());
         let sender = &mut self.snapshot_sender;
         for (from, reply) in replies {
             if sender.handle_reply(now, election, from, reply) {
@@ -127,7 +127,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.outputs.apply.push(ApplyWork::Install(base));
     }
 
-    fn election_nanos(&self) -> u64 {
+    fn effective_timeout_nanos(&self) -> u64 {
         self.raft.election_timeout().as_nanos() as u64
     }
 }
