@@ -34,7 +34,7 @@ impl<M: RawStateMachine> Builder<M> {
         let directory = Directory::of(stored.as_ref(), machine)?;
         let discovery = self.discovery(file.as_ref());
         let peers = if self.needs_peers(directory, file.is_some()) {
-            discovery.probe()
+            discovery.probe(self.probe_timeout)
         } else {
             Vec::new()
         };

@@ -12,7 +12,7 @@ use little_raft_engine::storage::Storage;
 
 use super::Builder;
 use crate::builtin::WalStorage;
-use crate::heal::{DAMAGED, Discovery};
+use crate::heal::{DAMAGED, Discovery, RemotePeers};
 
 /// A replica that is configured to bootstrap a cluster, and has not started yet.
 pub struct InitialMember {
@@ -65,7 +65,7 @@ impl InitialMember {
 
     /// Returns whether a reachable peer with the same token has, or has had, a leader.
     pub fn finds_cluster(&self) -> bool {
-        let peers = self.discovery.probe();
+        let peers = self.discovery.probe(RemotePeers::SLOW_PROBE);
         let mut started = peers
             .iter()
             .filter(|peer| peer.has_leader || peer.instance.is_some());

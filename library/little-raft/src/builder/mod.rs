@@ -19,6 +19,7 @@ use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
@@ -87,6 +88,8 @@ pub struct Builder<M> {
     before_repair: Option<Box<dyn FnMut() + Send>>,
     interrupt: Interrupt,
     foreign_peers: ForeignPeers,
+    /// How long a member without a log waits for the replies of its peers.
+    probe_timeout: Duration,
     /// The owner of the custom transport after startup. From then on, `cluster` is only a handle to
     /// that transport.
     relay: Option<Relay>,
@@ -107,6 +110,9 @@ pub struct Builder<M> {
     machine: PhantomData<fn(M)>,
 }
 
+/// The maximum time by which unresponsive peers delay the first start. If they are merely distant,
+/// the running replica finds them, and restarts with a longer timeout.
+const FIRST_PROBE: Duration = Duration::from_secs(1);
 /// The minimum size of a snapshot chunk under a rate limit.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 /// Witnesses use small segments, because they store little data and may have small disks.
@@ -130,6 +136,7 @@ impl<M: RawStateMachine> Builder<M> {
             before_repair: None,
             interrupt: Interrupt::default(),
             foreign_peers: ForeignPeers::default(),
+            probe_timeout: FIRST_PROBE,
             relay: None,
             listen: Vec::new(),
             #[cfg(feature = "net")]

@@ -18,7 +18,7 @@ use little_raft_engine::raw::RawStateMachine;
 
 use super::repair::{PendingRepair, Work};
 use super::{Builder, command_bytes_max};
-use crate::heal::{Corruption, HealError};
+use crate::heal::{Corruption, HealError, RemotePeers};
 use crate::lifecycle::Lifecycle;
 use crate::replica::{Replica, WeakReplica};
 use crate::runtime::{Runtime, panicked};
@@ -240,6 +240,7 @@ impl<M: RawStateMachine> Supervisor<M> {
             }
         };
         tracing::warn!(id = %self.settings.id, "{corruption}; this member {action}");
+        self.settings.probe_timeout = RemotePeers::SLOW_PROBE;
         self.repaired.extend(error.as_ref().map(discriminant));
         self.pending = Some(PendingRepair {
             corruption,

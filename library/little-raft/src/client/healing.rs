@@ -39,7 +39,7 @@ impl BlockingClient {
     /// This is checked by requesting the membership, because the replica responds to that request
     /// only after a read barrier.
     pub(crate) fn is_caught_up(&self) -> bool {
-        let reply = self.router.call(&Request::Members, after(PROBE));
+        let reply = self.router.call(&Request::Members, after(Duration::MAX));
         reply.is_ok()
     }
 
@@ -100,5 +100,41 @@ impl Read for Download {
         out[..count].copy_from_slice(&self.chunk.data.split_to(count));
         self.chunk.offset = self.chunk.offset.saturating_add(count as u64);
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use little_raft_core::Message;
+
+    use super::*;
+    use crate::transport::Inbox;
+
+    /// A follower at a round-trip time of 1 s. The request and its read barrier take three.
+    struct DistantFollower;
+
+    impl Cluster for DistantFollower {
+        fn start(&mut self, _: Inbox) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn send(&self, _: ReplicaId, _: Box<Message>) {}
+
+        fn max_message_bytes(&self) -> usize {
+            usize::MAX
+        }
+
+        fn request(&self, _: &str, _: Bytes, timeout: Duration) -> io::Result<Bytes> {
+            if timeout <= Duration::from_secs(3) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            Ok(Ok::<_, Failure>(Bytes::new()).to_bytes())
+        }
+    }
+
+    #[test]
+    fn distant_follower_counts_as_caught_up() {
+        assert!(BlockingClient::for_peer(Arc::new(DistantFollower), "a").is_caught_up());
     }
 }

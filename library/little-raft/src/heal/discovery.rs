@@ -10,8 +10,6 @@ use little_raft_engine::startup_decision::{Directory, Facts, PeerReply, Settings
 use super::{MemberFile, RemotePeers};
 use crate::client::BlockingClient;
 
-/// The maximum time by which unresponsive peers delay the first start.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const FOREIGN_PEERS_MAX: usize = 16;
 
 /// A member's settings, and the peers that may be running its cluster.
@@ -68,12 +66,12 @@ impl RemotePeers {
 
 impl Discovery {
     /// Queries the peers. A member that is configured to join ignores other clusters.
-    pub(crate) fn probe(&self) -> Vec<PeerReply> {
+    pub(crate) fn probe(&self, timeout: Duration) -> Vec<PeerReply> {
         let mut addresses = self.addresses.clone();
         if self.settings.initial_members.is_some() {
             addresses.extend(self.foreign_peers.lock().iter().cloned());
         }
-        self.peers.probe(&addresses, PROBE_TIMEOUT)
+        self.peers.probe(&addresses, timeout)
     }
 
     pub(crate) fn probe_foreign_peers(&self) -> Vec<PeerReply> {

@@ -11,7 +11,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::startup_decision::{Directory, is_in_wrong_cluster, original_of};
 
 use super::Runtime;
-use crate::heal::{Discovery, MemberFileKeeper, unix_time};
+use crate::heal::{Discovery, MemberFileKeeper, RemotePeers, unix_time};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -96,7 +96,7 @@ fn check_cluster<M: RawStateMachine>(
             .push(EngineInput::Raft(Input::FoundOriginal(peer)));
         return None;
     }
-    let peers = (status.last == 0).then(|| discovery.probe())?;
+    let peers = (status.last == 0).then(|| discovery.probe(RemotePeers::SLOW_PROBE))?;
     let status = runtime.status.get();
     let facts = discovery.facts(Directory::Empty, keeper.file.as_ref(), &peers);
     let is_unused = status.last == 0 && status.leader.is_none();

@@ -1,14 +1,16 @@
 //! Members that start without a log, on real disks and sockets.
 
-use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io, thread};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{Dir, Watchdog, members, outcome, stop, timing, until};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
 use little_raft::config::BootstrapOptions;
 use little_raft::error::{ReadError, StartError, StopReason};
-use little_raft::raw::DurableStateMachine;
-use little_raft::{Builder, Replica};
+use little_raft::raw::{Bytes, DurableStateMachine};
+use little_raft::{Builder, Cluster, Replica};
 use little_raft_tools::recover::{Recovery, recover_cluster};
 use little_raft_tools::restore::{Restoration, restore_cluster};
 
@@ -119,6 +121,42 @@ fn empty_member_finds_a_restored_cluster_that_starts_later() {
     let [first, second] = [1, 2].map(|id| start(hosts.of_three(id), &hosts.restore(id)));
     assert_eq!(count(&third), 1_000);
     assert_eq!(third.status().cluster_id, first.status().cluster_id);
+    stop([first, second, third]);
+}
+
+/// A transport whose requests take longer than a first start waits for them.
+struct Distant<C>(C);
+
+impl<C: Cluster> Cluster for Distant<C> {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.0.start(inbox)
+    }
+
+    fn send(&self, to: ReplicaId, message: Box<Message>) {
+        self.0.send(to, message);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.0.max_message_bytes()
+    }
+
+    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        thread::sleep(Duration::from_millis(1200));
+        self.0.request(address, request, timeout)
+    }
+}
+
+#[test]
+fn empty_member_finds_a_distant_restored_cluster() {
+    let (hosts, hub) = (Hosts::new("rejoin-distant"), MemoryCluster::new());
+    let [first, second] =
+        [1, 2].map(|id| start(hosts.of_three(id).cluster(hub.link(id)), &hosts.restore(id)));
+    assert_eq!(count(&first), 1_000);
+    let distant = || hosts.of_three(3).cluster(Distant(hub.link(3)));
+    let member = distant().initial_member().expect("member should be listed");
+    until("a reply", || member.finds_cluster().then_some(()));
+    let third = start(distant(), &Disk::default());
+    assert_eq!(count(&third), 1_000);
     stop([first, second, third]);
 }
 
