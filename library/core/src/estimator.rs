@@ -73,6 +73,11 @@ impl Estimator {
         self.raised_at.get_or_insert(now);
     }
 
+    /// Ignores the delay of the requests that were sent before `now`.
+    pub(crate) fn skip_round_trip(&mut self, now: u64) {
+        self.raised_at = Some(now);
+    }
+
     /// Lowers the estimate if a reply is early. `elapsed` is the time since the previous sample.
     pub(crate) fn lower(&mut self, now: u64, sent: u64, elapsed: u64) {
         self.decay(required(now, sent), elapsed);

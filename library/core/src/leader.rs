@@ -179,6 +179,16 @@ impl Leader {
         }
     }
 
+    /// Excludes a pause of this process from the round-trip times. A running leader has an input in
+    /// every heartbeat interval, so a gap of an election timeout is not caused by the network.
+    pub(crate) fn detect_pause(&mut self, common: &Common, now: u64) {
+        if now.saturating_sub(common.now.monotonic) >= common.config.timing.election_nanos() {
+            for peer in self.progress.values_mut() {
+                peer.estimator.skip_round_trip(now);
+            }
+        }
+    }
+
     /// Raises the timeouts, once per term, if large entries arrive from an earlier leader. They may
     /// have filled a queue and delayed its heartbeats, which would recur when they are proposed
     /// again.

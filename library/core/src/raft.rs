@@ -216,6 +216,9 @@ impl Raft {
 
     /// Processes one input.
     pub fn step(&mut self, now: Now, input: Input) {
+        if let ServerState::Leader(leader) = &mut self.state {
+            leader.detect_pause(&self.common, now.monotonic);
+        }
         self.common.update_time(now);
         let common = &mut self.common;
         match input {
