@@ -76,10 +76,10 @@ thread_local! {
     static IS_REPLICA_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Marks the current thread as belonging to a replica. Blocking on a replica from such a thread
+/// Sets whether the current thread is running a replica. Blocking on a replica from such a thread
 /// could deadlock.
-pub fn enter_replica_thread() {
-    IS_REPLICA_THREAD.set(true);
+pub fn set_replica_thread(is_replica_thread: bool) {
+    IS_REPLICA_THREAD.set(is_replica_thread);
 }
 
 /// Returns whether the current thread belongs to a replica.

@@ -92,6 +92,7 @@ pub mod testing;
 
 mod builder;
 mod builtin;
+mod cancel;
 mod client;
 mod clock;
 mod command;
@@ -99,12 +100,13 @@ mod command;
 mod export;
 mod heal;
 mod leadership;
-mod lifecycle;
+
 mod members;
 mod options;
 #[cfg(feature = "internals")]
 mod partition;
 mod platform;
+mod pool;
 mod random;
 #[cfg(feature = "recorder")]
 mod recorder;

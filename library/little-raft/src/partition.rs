@@ -57,7 +57,7 @@ impl Cluster for PartitionedCluster {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let partition = self.partition.clone();
         let inbox = Inbox::new(Arc::new(PartitionedInbox { partition, inbox }));
-        crate::transport::start(&mut self.cluster, inbox)
+        crate::transport::exclusive(&mut self.cluster).start(inbox)
     }
 
     fn send(&self, to: ReplicaId, message: Box<Message>) {

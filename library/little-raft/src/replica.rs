@@ -1,15 +1,13 @@
 //! The public handle to a running replica.
 
-use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
 
 use crate::command::{EncodedCommand, encode};
-use crate::lifecycle::Lifecycle;
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
 use crate::shared_status::Status;
@@ -41,15 +39,6 @@ pub struct Replica<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
 }
 
-/// A reference to a replica that does not keep it running.
-pub(crate) struct WeakReplica<M: RawStateMachine>(Weak<Handle<M>>);
-
-impl<M: RawStateMachine> WeakReplica<M> {
-    pub(crate) fn upgrade(&self) -> Option<Replica<M>> {
-        self.0.upgrade().map(|handle| Replica { handle })
-    }
-}
-
 /// The result of a stale read, with information about its freshness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -65,7 +54,7 @@ pub struct Stale<T> {
 }
 
 struct Handle<M: RawStateMachine> {
-    lifecycle: Arc<Lifecycle<M>>,
+    runtime: Arc<Runtime<M>>,
     command_bytes_max: usize,
     /// Whether addresses must have the form `host:port`.
     has_hosts: bool,
@@ -537,7 +526,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns the stop reason if the replica has failed. If a repair is in progress, this method
     /// interrupts the repair and returns the error that triggered it.
     pub fn stop(&self) -> Pending<(), StopReason> {
-        self.handle.lifecycle.stop()
+        self.handle.runtime.stop()
     }
 
     /// Calls `find` to check the state machine for corruption. If `find` returns a description of
@@ -562,8 +551,8 @@ impl<M: RawStateMachine> Replica<M> {
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
     ) {
-        let weak = self.downgrade();
-        let replica = move || weak.upgrade();
+        let weak = Arc::downgrade(&self.handle);
+        let replica = move || weak.upgrade().map(|handle| Self { handle });
         let answer = Box::new(move |request| answer(&replica, request));
         self.runtime().serve_clients(answer);
     }
@@ -573,23 +562,14 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.command_bytes_max
     }
 
-    /// Returns the current runtime, which a repair replaces.
-    pub(crate) fn runtime(&self) -> Cow<'_, Arc<Runtime<M>>> {
-        self.handle.lifecycle.runtime()
+    pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
+        &self.handle.runtime
     }
 
-    pub(crate) fn downgrade(&self) -> WeakReplica<M> {
-        WeakReplica(Arc::downgrade(&self.handle))
-    }
-
-    pub(crate) fn new(
-        lifecycle: Arc<Lifecycle<M>>,
-        command_bytes_max: usize,
-        has_hosts: bool,
-    ) -> Self {
+    pub(crate) fn new(runtime: Arc<Runtime<M>>, command_bytes_max: usize, has_hosts: bool) -> Self {
         Self {
             handle: Arc::new(Handle {
-                lifecycle,
+                runtime,
                 command_bytes_max,
                 has_hosts,
             }),
@@ -613,6 +593,6 @@ impl<M: RawStateMachine> fmt::Debug for Replica<M> {
 
 impl<M: RawStateMachine> Drop for Handle<M> {
     fn drop(&mut self) {
-        drop(self.lifecycle.stop());
+        drop(self.runtime.stop());
     }
 }

@@ -74,14 +74,13 @@ impl fmt::Debug for dyn Cluster {
     }
 }
 
-/// Starts a transport. Any other references to the transport, such as those used to send requests
-/// before startup, must already have been dropped.
-///
-/// # Panics
-/// Panics if the transport is still shared.
-pub(crate) fn start(cluster: &mut Arc<dyn Cluster>, inbox: Inbox) -> io::Result<()> {
-    let cluster = Arc::get_mut(cluster).expect("transport should not be shared while it starts");
-    cluster.start(inbox)
+/// Returns the transport once no other thread uses it, so that it can be started or dropped. An
+/// abandoned request holds a reference until it times out.
+pub(crate) fn exclusive(cluster: &mut Arc<dyn Cluster>) -> &mut dyn Cluster {
+    while Arc::strong_count(cluster) > 1 {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    Arc::get_mut(cluster).expect("transport should have no weak references")
 }
 
 /// The handle through which a [`Cluster`] passes incoming traffic to its replica, from any thread.
@@ -93,7 +92,7 @@ pub struct Inbox {
 
 impl Inbox {
     /// Passes a message to the replica, without blocking. The message is dropped if the replica's
-    /// queue is full or the replica has stopped.
+    /// queue is full or the replica is not running.
     pub fn deliver(&self, message: impl Into<Box<Message>>) {
         self.target.message(message.into());
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
-use little_raft_core::message::Body;
+use little_raft_core::message::{Body, Class};
 use little_raft_core::{Message, ReplicaId};
 
 use crate::acceptor;
@@ -167,6 +167,9 @@ impl Tcp {
         let Some(peer) = shared.peer(to) else {
             return shared.count_dropped(1);
         };
+        if message.class() == Class::Snapshot && shared.ensure_snapshot_writer(&peer).is_err() {
+            return shared.count_dropped(1);
+        }
         let link = peer.link(message.class());
         let bytes = frame::encode(&message);
         let payload_bytes = bytes.len() - frame::HEADER_BYTES;

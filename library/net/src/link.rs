@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
@@ -47,6 +47,8 @@ pub(crate) struct Link {
     pub peer: ReplicaId,
     pub class: Class,
     pub waker: Waker,
+    /// Whether the writer thread has been started.
+    pub has_writer: AtomicBool,
     max_queue_bytes: usize,
     /// The highest term of any message.
     term: AtomicU64,
@@ -88,6 +90,7 @@ impl Link {
             peer,
             class,
             waker: Waker::new()?,
+            has_writer: AtomicBool::new(false),
             max_queue_bytes,
             term: AtomicU64::new(0),
             state: Mutex::new(State {

@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::thread;
 
@@ -117,7 +118,7 @@ impl Shared {
             bulk: open(Class::Bulk)?,
             snapshots: open(Class::Snapshot)?,
         };
-        for link in peer.links().map(Arc::clone) {
+        for link in [&peer.urgent, &peer.bulk] {
             if let Err(error) = self.spawn_writer(link) {
                 peer.each(Link::stop);
                 return Err(error);
@@ -143,11 +144,25 @@ impl Shared {
         Link::new(id, class, queue).map(Arc::new)
     }
 
-    fn spawn_writer(self: &Arc<Self>, link: Arc<Link>) -> io::Result<()> {
-        let shared = Arc::clone(self);
+    /// Starts the writer of a snapshot link on its first use, because most peers never need it.
+    pub(crate) fn ensure_snapshot_writer(self: &Arc<Self>, peer: &Peer) -> io::Result<()> {
+        // `stop` also takes this lock, so no thread can start after it has run.
+        let _peers = self.peers();
+        if self.is_stopping() {
+            return Ok(());
+        }
+        self.spawn_writer(&peer.snapshots)
+    }
+
+    fn spawn_writer(self: &Arc<Self>, link: &Arc<Link>) -> io::Result<()> {
+        if link.has_writer.swap(true, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (shared, own) = (Arc::clone(self), Arc::clone(link));
         let thread = thread::Builder::new()
             .name("little-raft-write".into())
-            .spawn(move || writer::run(&link, &shared))?;
+            .spawn(move || writer::run(&own, &shared))
+            .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))?;
         lock(&self.threads).push(thread);
         Ok(())
     }

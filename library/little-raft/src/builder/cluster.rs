@@ -6,20 +6,33 @@ use std::sync::Arc;
 use little_raft_core::{Identity, ReplicaId};
 
 use super::Builder;
-use crate::transport::Cluster;
+use crate::transport::{Cluster, Inbox, exclusive};
 use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
-    /// Returns the transport, which has not been started yet.
-    pub(super) fn create_cluster(
+    /// Starts a transport, which delivers to `inbox`.
+    pub(super) fn start_cluster(
+        &self,
+        mut cluster: Arc<dyn Cluster>,
+        inbox: Inbox,
+    ) -> Result<Arc<dyn Cluster>, StartError> {
+        #[cfg(feature = "internals")]
+        if let Some(partition) = self.partition.clone() {
+            cluster = partition.wrap(cluster);
+        }
+        exclusive(&mut cluster)
+            .start(inbox)
+            .map_err(StartError::Cluster)?;
+        Ok(cluster)
+    }
+
+    /// Binds the TCP transport. Its handshake includes the identity, so a repair replaces it.
+    pub(super) fn bind_tcp(
         &self,
         identity: &Identity,
         is_recovered: bool,
     ) -> Result<Arc<dyn Cluster>, StartError> {
-        if let Some(relay) = &self.relay {
-            return Ok(relay.link());
-        }
         let addresses: BTreeMap<ReplicaId, String> = self
             .members
             .iter()

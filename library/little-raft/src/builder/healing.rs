@@ -85,7 +85,7 @@ impl<M: RawStateMachine> Builder<M> {
         #[cfg(not(feature = "net"))]
         let dialer = Dialer::default();
         let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
-        RemotePeers(self.interrupt.wrap(cluster))
+        RemotePeers(Arc::new(self.stopping.wrap(cluster)))
     }
 
     /// Opens the storage.

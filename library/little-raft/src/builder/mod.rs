@@ -10,7 +10,6 @@ mod identity;
 #[cfg(feature = "internals")]
 pub(crate) mod initial_member;
 mod joining;
-mod relay;
 mod repair;
 mod state_dir;
 mod supervisor;
@@ -26,11 +25,11 @@ use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
-use self::relay::Relay;
 use self::state_dir::Layout;
 use self::supervisor::Supervisor;
+use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{ForeignPeers, Healing, Interrupt, MemberFileKeeper};
+use crate::heal::{ForeignPeers, Healing, MemberFileKeeper};
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
@@ -38,9 +37,9 @@ use crate::random::random;
 #[cfg(feature = "recorder")]
 use crate::recorder::RecordFiles;
 use crate::replica::Replica;
-use crate::runtime::{AuxWriters, RecordWriter, Runtime};
+use crate::runtime::{AuxWriters, RaftThread, RecordWriter, Runtime, RuntimeSettings};
 use crate::skip::SkipNotes;
-use crate::transport::Cluster;
+use crate::transport::{Cluster, Inbox};
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
@@ -86,13 +85,12 @@ pub struct Builder<M> {
     /// machines are compared instead.
     release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
-    interrupt: Interrupt,
+    /// Set when a stop is requested, which interrupts a repair.
+    stopping: Cancellation,
     foreign_peers: ForeignPeers,
     /// How long a member without a log waits for the replies of its peers.
     probe_timeout: Duration,
-    /// The owner of the custom transport after startup. From then on, `cluster` is only a handle to
-    /// that transport.
-    relay: Option<Relay>,
+
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -134,10 +132,9 @@ impl<M: RawStateMachine> Builder<M> {
             layout: None,
             release: None,
             before_repair: None,
-            interrupt: Interrupt::default(),
+            stopping: Cancellation::default(),
             foreign_peers: ForeignPeers::default(),
             probe_timeout: FIRST_PROBE,
-            relay: None,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -385,8 +382,7 @@ impl<M: RawStateMachine> Builder<M> {
         factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        self.relay = self.cluster.take().map(Relay::new);
-        self.cluster = self.relay.as_ref().map(Relay::link);
+
         self.healing = self.plan_healing();
         if self.healing.is_none() {
             tracing::warn!(
@@ -398,12 +394,25 @@ impl<M: RawStateMachine> Builder<M> {
         Supervisor::start(self, Box::new(factory))
     }
 
-    /// Starts the threads. Called at startup and after each repair.
-    fn start_runtime(
+    /// Returns a runtime without an engine.
+    fn create_runtime(&self, message_bytes_max: usize) -> Arc<Runtime<M>> {
+        let settings = RuntimeSettings {
+            healing: self.healing.clone(),
+            chunk_bytes: self.chunk_bytes(message_bytes_max),
+            stopping: self.stopping.clone(),
+            foreign_peers: self.foreign_peers.clone(),
+        };
+        let observer = Observer::new(self.id, self.listener.clone());
+        Arc::new(Runtime::new(self.id, self.timing, observer, settings))
+    }
+
+    /// Starts an engine and its workers. Called at startup and after each repair.
+    fn start_engine(
         &mut self,
+        runtime: &Arc<Runtime<M>>,
         machine: M,
         opened: healing::OpenedStorage,
-    ) -> Result<Arc<Runtime<M>>, StartError> {
+    ) -> Result<RaftThread<M>, StartError> {
         let record = self.record_writer();
         let notes = self
             .has_data_dir()
@@ -418,18 +427,15 @@ impl<M: RawStateMachine> Builder<M> {
                  ignoring the configured members in favor of the stored membership"
             );
         }
-        #[cfg_attr(not(feature = "internals"), expect(unused_mut))]
-        let mut cluster = self.create_cluster(&identity, is_recovered)?;
-        #[cfg(feature = "internals")]
-        if let Some(partition) = self.partition.clone() {
-            cluster = partition.wrap(cluster);
-        }
+        let cluster = match self.cluster.clone() {
+            Some(custom) => custom,
+            None => self.bind_tcp(&identity, is_recovered)?,
+        };
         let is_durable = M::Kind::durable(&machine).is_some();
         let config = self.config(&identity, is_durable, cluster.max_message_bytes());
         self.engine.random = crate::random::random() as u32;
-        let begun = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
-        let chunk_bytes = self.chunk_bytes(cluster.max_message_bytes());
-        let observer = Observer::new(self.id, self.listener.clone());
+        let parts = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
+
         let discovery = self.discovery(member_file.as_ref());
         let member_file = self.healing.clone().map(|healing| {
             (
@@ -442,14 +448,17 @@ impl<M: RawStateMachine> Builder<M> {
             notes,
             member_file,
         };
-        Runtime::start(begun, cluster, observer, chunk_bytes, aux_writers)
+        runtime.start(parts, aux_writers, || match self.cluster {
+            Some(_) => Ok(cluster),
+            None => self.start_cluster(cluster, Inbox::new(runtime.clone())),
+        })
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
     /// sent often, and the transfer is not mistaken for a stalled transfer.
     fn chunk_bytes(&self, message_bytes_max: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
-        let rate = self.engine.snapshot_rate;
+        let rate = self.options.snapshot_rate;
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
         let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
         chunk_bytes.min(message_bytes_max / 2)

@@ -1,9 +1,10 @@
-//! Starts a replica, and repairs and restarts it when its data is corrupt.
+//! The lifecycle of a replica: it runs, and is repaired and restarted when its data is corrupt.
 //!
-//! Corruption is handled in the same way at startup and at run time: the runtime ends, the state
-//! machine is dropped, `heal` moves the corrupt data aside if that is safe, and a new runtime
-//! starts with a new state machine from the factory. A repair that needs the other members is
-//! retried until it completes or the replica is stopped.
+//! Corruption is handled in the same way at startup and at run time: the engine ends, the state
+//! machine is dropped, `heal` moves the corrupt data aside if that is safe, and a new engine starts
+//! with a new state machine from the factory. A repair that needs the other members is retried
+//! until it completes or the replica is stopped. It blocks the Raft thread, which has no engine to
+//! run in the meantime.
 
 use std::mem::{Discriminant, discriminant};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,15 +14,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_engine::error::{StartError, StopReason, StorageError};
-use little_raft_engine::event::Observer;
 use little_raft_engine::raw::RawStateMachine;
 
 use super::repair::{PendingRepair, Work};
 use super::{Builder, command_bytes_max};
 use crate::heal::{Corruption, HealError, RemotePeers};
-use crate::lifecycle::Lifecycle;
-use crate::replica::{Replica, WeakReplica};
-use crate::runtime::{Runtime, panicked};
+use crate::replica::Replica;
+use crate::runtime::{RaftThread, Runtime, panicked};
+use crate::transport::{self, Inbox};
 
 /// The longest backoff between two attempts at a repair.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -32,105 +32,113 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) type Factory<M> = Box<dyn FnMut(&Path) -> Result<M, StorageError> + Send>;
 
 /// The settings and the factory that are needed to restart a replica.
-pub(super) struct Supervisor<M> {
+pub(super) struct Supervisor<M: RawStateMachine> {
     /// Declared first, so that a state machine is dropped before its factory.
     pending: Option<PendingRepair<M>>,
     settings: Builder<M>,
     factory: Factory<M>,
-    /// The start errors that were repaired since a runtime last started. Each kind is repaired only
+    runtime: Arc<Runtime<M>>,
+    /// The start errors that were repaired since an engine last started. Each kind is repaired only
     /// once, so that a persistent error cannot cause an endless loop.
     repaired: Vec<Discriminant<StartError>>,
 }
 
 enum Progress<M: RawStateMachine> {
-    Started(Arc<Runtime<M>>),
+    Started(Box<RaftThread<M>>),
     /// The pending repair is waiting for the other members, for the given reason.
     Waiting(String),
 }
 
 impl<M: RawStateMachine> Supervisor<M> {
-    /// Starts the replica on the calling thread, and then spawns a thread to supervise it. If a
-    /// repair has to wait, that thread continues it.
+    /// Starts the replica on the calling thread, and then passes it to the Raft thread. If a repair
+    /// has to wait, that thread continues it.
     pub(super) fn start(
-        settings: Builder<M>,
+        mut settings: Builder<M>,
         factory: Factory<M>,
     ) -> Result<Replica<M>, StartError> {
-        // Spawn the thread first, so that a spawn failure does not leak a running runtime.
-        let (sender, receiver) = mpsc::sync_channel::<(Self, Arc<Lifecycle<M>>, WeakReplica<M>)>(1);
-        let thread = thread::Builder::new().name("raft-supervisor".into());
+        // Spawn the thread first, so that a spawn failure does not leak running workers.
+        let (sender, receiver) = mpsc::sync_channel::<(Self, Progress<M>)>(1);
+        let thread = thread::Builder::new().name("raft".into());
         let spawned = thread.spawn(move || {
-            if let Ok((supervisor, lifecycle, replica)) = receiver.recv() {
-                supervisor.run(&lifecycle, &replica);
+            if let Ok((supervisor, progress)) = receiver.recv() {
+                supervisor.run(progress);
             }
         });
         spawned.map_err(StartError::Thread)?;
 
-        let (has_hosts, interrupt) = (settings.cluster.is_none(), settings.interrupt.clone());
-        let command_bytes_max = command_bytes_max(settings.peers().0.max_message_bytes());
+        let message_bytes_max = settings.peers().0.max_message_bytes();
+        let runtime = settings.create_runtime(message_bytes_max);
+        let has_hosts = settings.cluster.is_none();
+        let replica = Replica::new(
+            runtime.clone(),
+            command_bytes_max(message_bytes_max),
+            has_hosts,
+        );
+        replica.serve_clients(crate::serving::answer);
+        if let Some(custom) = settings.cluster.take() {
+            settings.cluster = Some(settings.start_cluster(custom, Inbox::new(runtime.clone()))?);
+        }
         let mut supervisor = Self {
             pending: None,
             settings,
             factory,
+            runtime,
             repaired: Vec::new(),
         };
         let progress = supervisor.advance();
-        let runtime = match progress.map_err(|error| error.expect("no runtime has failed yet"))? {
-            Progress::Started(runtime) => runtime,
-            Progress::Waiting(reason) => supervisor.placeholder(reason)?,
-        };
-        let lifecycle = Arc::new(Lifecycle::new(runtime, interrupt));
-        let replica = Replica::new(lifecycle.clone(), command_bytes_max, has_hosts);
-        replica.serve_clients(crate::serving::answer);
-        let sent = sender.send((supervisor, lifecycle, replica.downgrade()));
-        assert!(sent.is_ok(), "supervisor thread should still be waiting");
+        let progress = progress.map_err(|error| error.expect("no engine should have run yet"))?;
+        if let Progress::Waiting(reason) = &progress {
+            supervisor.publish_repair(reason.clone())?;
+        }
+        let sent = sender.send((supervisor, progress));
+        assert!(sent.is_ok(), "Raft thread should still be waiting");
         Ok(replica)
     }
 
-    /// Returns a runtime that shows the pending repair and rejects all requests.
-    fn placeholder(&self, waiting: String) -> Result<Arc<Runtime<M>>, StartError> {
-        let Builder { id, timing, .. } = self.settings;
-        let repair = self.pending.as_ref().expect("a repair should be pending");
+    /// Publishes the status of a replica whose repair has to wait at startup.
+    fn publish_repair(&self, waiting: String) -> Result<(), StartError> {
         let file = self.settings.healing.as_ref().map(|it| it.member_file());
-        let reason = repair.corruption.stop_reason();
-        let observer = Observer::new(id, self.settings.listener.clone());
-        let runtime =
-            Runtime::placeholder(id, timing, file.transpose()?.flatten(), observer, reason);
-        runtime.status.set_waiting(waiting);
-        Ok(runtime)
+        if let Some(file) = file.transpose()?.flatten() {
+            self.runtime
+                .status
+                .set_cluster(file.identity.cluster, &file.members);
+        }
+        let repair = self.pending.as_ref().expect("a repair should be pending");
+        self.runtime.fail(repair.corruption.stop_reason());
+        self.runtime.status.set_waiting(waiting);
+        Ok(())
     }
 
-    fn run(mut self, lifecycle: &Lifecycle<M>, replica: &WeakReplica<M>) {
-        let failure = loop {
-            let runtime = lifecycle.runtime().into_owned();
-            let failure = runtime.when_ended().wait().err();
-            let Some(reason) = failure.filter(|_| runtime.status.is_repairing()) else {
-                break None;
-            };
-            match catch_unwind(AssertUnwindSafe(|| self.restart(&runtime, reason))) {
-                Ok(Ok(next)) => lifecycle.replace(&next),
-                Ok(Err(reason)) => break Some(reason),
-                Err(panic) => break Some(panicked(&*panic)),
+    /// Runs the replica until it has stopped permanently and released all its resources.
+    fn run(mut self, progress: Progress<M>) {
+        let runtime = self.runtime.clone();
+        if let Progress::Started(raft_thread) = progress {
+            raft_thread.run();
+        }
+        let reason = loop {
+            let reason = runtime
+                .status
+                .stop_reason()
+                .expect("engine should have ended");
+            if !runtime.status.is_repairing() {
+                break reason;
             }
-            if let Some(replica) = replica.upgrade() {
-                replica.serve_clients(crate::serving::answer);
+            match catch_unwind(AssertUnwindSafe(|| self.restart(reason))) {
+                Ok(Ok(raft_thread)) => raft_thread.run(),
+                Ok(Err(reason)) => break reason,
+                Err(panic) => break panicked(&*panic),
             }
         };
         // Dropping the supervisor drops the factory and any custom transport. Both are user code,
         // so catch any panic.
         drop(catch_unwind(AssertUnwindSafe(|| drop(self))));
-        if let Some(reason) = failure {
-            lifecycle.runtime().abandon_repair(reason);
-        }
-        lifecycle.finish();
+        runtime.stop_permanently(reason);
+        runtime.notify_stopped();
     }
 
-    /// Repairs the corruption that stopped the runtime `old`, and starts a new runtime. If this
-    /// fails, the returned error becomes the replica's final stop reason.
-    fn restart(
-        &mut self,
-        old: &Runtime<M>,
-        reason: StopReason,
-    ) -> Result<Arc<Runtime<M>>, StopReason> {
+    /// Repairs the corruption that ended the engine, and starts a new engine. If this fails, the
+    /// returned error becomes the replica's final stop reason.
+    fn restart(&mut self, reason: StopReason) -> Result<RaftThread<M>, StopReason> {
         if self.pending.is_none() {
             let corruption = Corruption::of(&reason).ok_or_else(|| reason.clone())?;
             self.begin(corruption, None, Work::MoveAside(None));
@@ -138,30 +146,32 @@ impl<M: RawStateMachine> Supervisor<M> {
         let (began, mut logged) = (Instant::now(), None::<Instant>);
         loop {
             let waiting = match self.advance() {
-                Ok(Progress::Started(runtime)) => return Ok(runtime),
-                _ if self.settings.interrupt.is_set() => return Err(reason),
+                Ok(Progress::Started(raft_thread)) => return Ok(*raft_thread),
+                _ if self.settings.stopping.is_cancelled() => return Err(reason),
                 Ok(Progress::Waiting(waiting)) => waiting,
                 Err(error) => return Err(error.map_or(reason, restart_failed)),
             };
             if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-                old.warn(HealError::Waiting(waiting.clone()).to_string());
+                self.runtime
+                    .observer
+                    .warn(HealError::Waiting(waiting.clone()).to_string());
                 logged = Some(Instant::now());
             }
-            old.status.set_waiting(waiting);
+            self.runtime.status.set_waiting(waiting);
             let backoff = (began.elapsed() / 16).min(BACKOFF_MAX);
             self.settings
-                .interrupt
+                .stopping
                 .wait(backoff.max(self.settings.timing.heartbeat));
         }
     }
 
-    /// Alternates between repairing and starting, until a runtime starts or a repair has to wait.
+    /// Alternates between repairing and starting, until an engine starts or a repair has to wait.
     /// The error is `None` if the corruption that a running replica found was not repaired.
     fn advance(&mut self) -> Result<Progress<M>, Option<StartError>> {
         loop {
             let mut machine = None;
             if let Some(mut repair) = self.pending.take() {
-                let is_stopping = || self.settings.interrupt.is_set();
+                let is_stopping = || self.settings.stopping.is_cancelled();
                 match (!is_stopping()).then(|| self.settings.attempt(&mut repair)) {
                     _ if is_stopping() => return Err(repair.error),
                     Some(Ok(())) => {}
@@ -180,9 +190,9 @@ impl<M: RawStateMachine> Supervisor<M> {
                 }
             }
             match self.start_once(machine) {
-                Ok(Some(runtime)) => {
+                Ok(Some(raft_thread)) => {
                     self.repaired.clear();
-                    return Ok(Progress::Started(runtime));
+                    return Ok(Progress::Started(Box::new(raft_thread)));
                 }
                 Ok(None) => {}
                 Err(error) => match Corruption::of_start(&error) {
@@ -195,11 +205,16 @@ impl<M: RawStateMachine> Supervisor<M> {
         }
     }
 
-    /// Starts a runtime. If the state is missing, begins to fetch it and returns `None`.
-    fn start_once(&mut self, machine: Option<M>) -> Result<Option<Arc<Runtime<M>>>, StartError> {
+    /// Starts an engine. If the state is missing, begins to fetch it and returns `None`.
+    fn start_once(&mut self, machine: Option<M>) -> Result<Option<RaftThread<M>>, StartError> {
         let mut machine = machine.map_or_else(|| self.create_machine(), Ok)?;
         let error = match self.settings.open(&mut machine) {
-            Ok(opened) => return self.settings.start_runtime(machine, opened).map(Some),
+            Ok(opened) => {
+                return self
+                    .settings
+                    .start_engine(&self.runtime, machine, opened)
+                    .map(Some);
+            }
             Err(error) => error,
         };
         let corruption = match &error {
@@ -247,6 +262,16 @@ impl<M: RawStateMachine> Supervisor<M> {
             error,
             work,
         });
+    }
+}
+
+impl<M: RawStateMachine> Drop for Supervisor<M> {
+    /// Ensures that a custom transport is dropped here, and not later by an abandoned request.
+    fn drop(&mut self) {
+        self.settings.stopping.cancel();
+        if let Some(cluster) = &mut self.settings.cluster {
+            transport::exclusive(cluster);
+        }
     }
 }
 

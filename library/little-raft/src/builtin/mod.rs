@@ -1,10 +1,10 @@
 //! The built-in storage and transports.
 
 mod dialer;
+mod maintenance;
 mod memory_cluster;
 #[cfg(feature = "net")]
 mod tcp;
-mod upkeep;
 mod wal;
 
 pub(crate) use dialer::Dialer;

@@ -10,14 +10,14 @@ use little_raft_wal::{
     SnapshotStore, SnapshotWriter, Wal,
 };
 
-use super::upkeep::Upkeep;
+use super::maintenance::Maintenance;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{
     LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
 
 /// The maximum number of appended bytes between two maintenance runs.
-const UPKEEP_BYTES: usize = 256 << 10;
+const MAINTENANCE_BYTES: usize = 256 << 10;
 /// Durable storage in a directory. Each append costs one write and one fsync.
 pub struct WalStorage {
     disk: Arc<dyn Disk>,
@@ -29,13 +29,13 @@ pub struct WalStorage {
 
 struct OpenWal {
     /// Declared before `wal`, so that a pending checkpoint completes before the log is closed.
-    upkeep: Upkeep,
+    maintenance: Maintenance,
     wal: Wal,
     snapshots: SnapshotStore,
     /// The corruption found in the newest snapshot. It is set only if no intact snapshot covers the
     /// compacted part of the log.
     corruption: Option<Corruption>,
-    since_upkeep: usize,
+    since_maintenance: usize,
     low: bool,
     /// Whether the last check of the log's files failed with an I/O error.
     check_failed: bool,
@@ -118,11 +118,11 @@ impl Storage for WalStorage {
             SnapshotStore::open(self.disk.clone(), &dir, directory_id).map_err(snapshot_failed)?;
         let (kept, corruption) = newest(&snapshots, restored.base.position)?;
         self.open = Some(OpenWal {
-            upkeep: Upkeep::new(wal.maintainer(), self.has_threads).map_err(StorageError::fatal)?,
+            maintenance: Maintenance::new(wal.maintainer(), self.has_threads),
             wal,
             snapshots,
             corruption,
-            since_upkeep: 0,
+            since_maintenance: 0,
             low: false,
             check_failed: false,
         });
@@ -156,11 +156,11 @@ impl Storage for WalStorage {
             .map_err(|error| open.failure(error))?
             .low_space;
         let entries = writes.iter().flat_map(|write| write.entries.iter());
-        open.since_upkeep += entries.map(Entry::bytes).sum::<usize>();
+        open.since_maintenance += entries.map(Entry::bytes).sum::<usize>();
         let drops_head = writes.iter().any(|write| write.base.is_some());
-        if drops_head || open.since_upkeep >= UPKEEP_BYTES {
-            open.since_upkeep = 0;
-            open.upkeep.run();
+        if drops_head || open.since_maintenance >= MAINTENANCE_BYTES {
+            open.since_maintenance = 0;
+            open.maintenance.run();
         }
         Ok(Space { low: open.low })
     }
@@ -176,7 +176,7 @@ impl Storage for WalStorage {
             Err(error) if !failed_before => tracing::warn!(%error, "cannot check the WAL files"),
             _ => {}
         }
-        open.upkeep.run_with_checkpoint();
+        open.maintenance.run_with_checkpoint();
         // An empty append reports an earlier maintenance failure, and lets an idle log leave a
         // corrupt segment.
         open.wal.append(&[]).map_err(|error| open.failure(error))?;

@@ -7,7 +7,6 @@ mod blocking;
 mod healing;
 pub(crate) mod joining;
 mod members;
-mod pool;
 pub(crate) mod request;
 mod router;
 mod session;
@@ -27,15 +26,17 @@ use little_raft_net::Tls;
 
 pub(crate) use self::blocking::BlockingClient;
 use self::blocking::{after, read};
-use self::pool::Pool;
 use self::request::Request;
 #[cfg(feature = "net")]
 use crate::builtin::Dialer;
 use crate::command::encode;
 use crate::members::MemberChange;
+use crate::pool::{Pool, SubmitError};
 use crate::transport::Cluster;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The documentation of [`Client`] states this limit.
+const THREADS_MAX: usize = 32;
 
 /// A client for processes that are not replicas of the cluster.
 ///
@@ -99,7 +100,7 @@ impl<M: RawStateMachine> Client<M> {
         blocking.router.pins_instance = true;
         Self {
             blocking: Arc::new(blocking),
-            pool: Arc::default(),
+            pool: Pool::new("raft-client", THREADS_MAX, Duration::from_secs(1)),
             timeout: DEFAULT_TIMEOUT,
             machine: PhantomData,
         }
@@ -199,7 +200,10 @@ impl<M: RawStateMachine> Client<M> {
         };
         match self.pool.submit(bytes, Box::new(job)) {
             Ok(()) => pending,
-            Err(error) => failed(error),
+            Err(SubmitError::Full) => failed(ClientError::Busy),
+            Err(SubmitError::NoThread(error)) => failed(ClientError::Unavailable(format!(
+                "cannot start a thread: {error}"
+            ))),
         }
     }
 }

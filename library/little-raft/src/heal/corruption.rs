@@ -19,7 +19,7 @@ pub enum Corruption {
 }
 
 impl Corruption {
-    /// Returns the corruption that has ended a runtime. A panic does not count, because it would
+    /// Returns the corruption that has ended an engine. A panic does not count, because it would
     /// recur after a repair.
     pub fn of(reason: &StopReason) -> Option<Self> {
         match reason {
@@ -41,7 +41,7 @@ impl Corruption {
         }
     }
 
-    /// Returns the corrupt data that must be moved aside before a runtime can start. A missing
+    /// Returns the corrupt data that must be moved aside before an engine can start. A missing
     /// state is not included, because it only has to be fetched.
     pub fn of_start(error: &StartError) -> Option<Self> {
         match error {

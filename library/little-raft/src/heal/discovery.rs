@@ -21,7 +21,7 @@ pub(crate) struct Discovery {
 }
 
 /// The latest addresses from which other clusters have dialed this member. They are the only peers
-/// that a sole initial member can query, so they are kept when the runtime is replaced.
+/// that a sole initial member can query, so they are kept across a repair.
 #[derive(Clone, Default)]
 pub(crate) struct ForeignPeers(Arc<Mutex<VecDeque<String>>>);
 

@@ -17,7 +17,6 @@ mod corruption;
 mod discovery;
 mod error;
 mod fetch;
-mod interrupt;
 mod keeper;
 mod member_file;
 mod peers;
@@ -35,7 +34,6 @@ use little_raft_wal::{Disk, RealDisk};
 pub use self::corruption::Corruption;
 pub(crate) use self::discovery::{Discovery, ForeignPeers};
 pub use self::error::HealError;
-pub(crate) use self::interrupt::Interrupt;
 pub use self::keeper::MemberFileKeeper;
 pub use self::member_file::MemberFile;
 pub use self::peers::{Peers, RemotePeers};
@@ -118,7 +116,7 @@ impl Healing {
         self
     }
 
-    /// Checks that a runtime may start. Call this before the state machine creates its files.
+    /// Checks that an engine may start. Call this before the state machine creates its files.
     ///
     /// # Errors
     /// Fails if the volume is not mounted, or if the state was found to have diverged or to

@@ -11,8 +11,8 @@ use little_raft_core::ReplicaId;
 use little_raft_core::message::InstallSnapshot;
 
 use super::Runtime;
-use super::cancel::Cancellation;
 use super::stop::lock;
+use crate::cancel::Cancellation;
 use crate::random::random;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 use little_raft_engine::{ApplyWork, ChunkWriter, Source, SourceRequest};
@@ -23,12 +23,13 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// A request for the next chunk, represented by the channel on which the chunk is returned.
 type ChunkRequest = Sender<InstallSnapshot>;
 
-/// The active download of each member, or `None` once the replica has stopped.
+/// The active download of each member, or `None` while no engine is running.
+#[derive(Default)]
 pub(super) struct Downloads(Mutex<Option<BTreeMap<ReplicaId, Sender<ChunkRequest>>>>);
 
 impl Downloads {
-    pub(super) fn new() -> Self {
-        Self(Mutex::new(Some(BTreeMap::new())))
+    pub(super) fn open(&self) {
+        *lock(&self.0) = Some(BTreeMap::new());
     }
 
     /// Ends all downloads, so that their threads exit.
@@ -46,21 +47,29 @@ impl<M: RawStateMachine> Runtime<M> {
         index_min: u64,
         time: Duration,
     ) -> Option<()> {
-        let wanted = SourceRequest {
+        // Register first, so that a repair ends the download instead of serving the old state.
+        let (requests, wanted) = channel();
+        lock(&self.downloads.0).as_mut()?.insert(to, requests);
+        let request = SourceRequest {
             to,
             number: random(),
             index_min,
             except: None,
         };
         let (found, source) = channel();
-        self.apply.offer(ApplyWork::Fetch(wanted, found), 0).ok()?;
+        self.apply.offer(ApplyWork::Fetch(request, found), 0).ok()?;
         let source = source.recv_timeout(time).ok()?;
 
-        let (requests, wanted) = channel();
-        let mut downloads = lock(&self.downloads.0);
-        downloads.as_mut()?.insert(to, requests);
+        // Hold the lock, so that the thread cannot start after the others have been joined.
+        let downloads = lock(&self.downloads.0);
+        downloads.as_ref()?;
         let started = self.spawn("raft-download", move |runtime| {
-            match read_chunks(source, runtime.chunk_bytes, &wanted, &runtime.cancellation) {
+            match read_chunks(
+                source,
+                runtime.settings.chunk_bytes,
+                &wanted,
+                &runtime.cancellation,
+            ) {
                 Err(error) if error.kind() != io::ErrorKind::ConnectionAborted => {
                     let text = format!("cannot read a snapshot for replica {to}: {error}");
                     runtime.observer.warn(text);

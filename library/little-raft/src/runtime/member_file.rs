@@ -1,75 +1,17 @@
-//! The thread that updates the member file. It also checks that the replica was started for the
-//! right cluster, because its peers may have been down or unknown at startup.
-
-use std::time::Duration;
+//! The jobs that update the member file, and that check that the replica was started for the right
+//! cluster, because its peers may have been down or unknown at startup.
 
 use little_raft_core::{Input, Membership};
 use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
-use little_raft_engine::event::Event;
+
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::startup_decision::{Directory, is_in_wrong_cluster, original_of};
 
 use super::Runtime;
 use crate::heal::{Discovery, MemberFileKeeper, RemotePeers, unix_time};
 
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A reason to wake the thread.
-#[derive(PartialEq)]
-pub(super) enum Notice {
-    MembersChanged,
-    /// A member of another cluster, at this address, has dialed this replica.
-    ForeignPeer(String),
-}
-
-pub(super) fn run<M: RawStateMachine>(
-    runtime: &Runtime<M>,
-    (mut keeper, discovery): (MemberFileKeeper, Discovery),
-) -> Result<(), StopReason> {
-    if let Some(repair) = keeper.last_repair().filter(|repair| repair.ended.is_none()) {
-        runtime.observer.emit(&Event::Healing(repair));
-    }
-    update(runtime, &mut keeper);
-    loop {
-        let is_empty = runtime.status.get().last == 0;
-        let timeout = if is_empty {
-            PROBE_INTERVAL
-        } else {
-            Duration::MAX
-        };
-        let Some(notices) = runtime.member_file.take(timeout) else {
-            break;
-        };
-        let has_changed = notices.contains(&Notice::MembersChanged);
-        let mut must_check = notices.is_empty();
-        for notice in notices {
-            if let Notice::ForeignPeer(address) = notice {
-                discovery.foreign_peers.add(address);
-                must_check = true;
-            }
-        }
-        if has_changed {
-            update(runtime, &mut keeper);
-        }
-        if let Some(reason) = must_check
-            .then(|| check_cluster(runtime, &keeper, &discovery))
-            .flatten()
-        {
-            keeper.stopped(&reason);
-            return Err(reason);
-        }
-    }
-    if !runtime.member_file.drain().is_empty() {
-        update(runtime, &mut keeper);
-    }
-    if let Some(reason) = runtime.status.stop_reason() {
-        keeper.stopped(&reason);
-    }
-    Ok(())
-}
-
-fn update<M: RawStateMachine>(runtime: &Runtime<M>, keeper: &mut MemberFileKeeper) {
+pub(super) fn update<M: RawStateMachine>(runtime: &Runtime<M>, keeper: &mut MemberFileKeeper) {
     let status = runtime.status.get();
     let members = Membership {
         timing: Some(status.timing),
@@ -82,7 +24,7 @@ fn update<M: RawStateMachine>(runtime: &Runtime<M>, keeper: &mut MemberFileKeepe
 
 /// Returns the reason to stop, if an empty replica belongs to another cluster. Evidence of a
 /// duplicate cluster goes to the Raft core instead, which also stops the other members.
-fn check_cluster<M: RawStateMachine>(
+pub(super) fn check_cluster<M: RawStateMachine>(
     runtime: &Runtime<M>,
     keeper: &MemberFileKeeper,
     discovery: &Discovery,

@@ -5,15 +5,15 @@
 //!                          ^          |   |   |
 //!                          |          |   |   +--> log thread    syncs and acknowledges entries
 //!                          |          |   +------> apply thread  applies entries and serves reads
-//!                          |          +----------> file thread   old entries, incoming snapshots
+//!                          |          +----------> file jobs     old entries, incoming snapshots
 //!                          |                            |
 //!                          +---------- results ---------+
 //! ```
 //!
 //! A single thread runs the Raft algorithm, so start reading at `raft_thread.rs`. It never blocks
 //! on a disk, a socket or the state machine, so slow I/O cannot cause an election. Each snapshot
-//! that is being saved, sent or staged has a temporary thread. Three more threads are mostly idle:
-//! they write the flight recorder's files, update the member file and scan for corruption.
+//! that is being saved, sent or staged has a temporary thread. Other blocking work runs as jobs,
+//! on threads that start on demand (see `background.rs`).
 //!
 //! Every queue is bounded. When the inbox is full, user requests are rejected and peer messages are
 //! dropped. The same limit applies to reads that are waiting for the state machine. The other
@@ -23,49 +23,59 @@
 //!
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
+mod background;
 mod batching;
-mod cancel;
 mod downloads;
 mod member_file;
 mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
-mod repair;
+mod reject;
 mod scrub;
 pub(crate) mod staging;
 mod stop;
 mod workers;
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, Input, Message, ReplicaId};
+use little_raft_core::{Entry, Input, Message, ReplicaId, Timing};
 
-use self::cancel::Cancellation;
-use self::member_file::Notice;
+use self::background::Background;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
-use self::raft_thread::RaftThread;
-use self::scrub::Scrub;
-use self::stop::Shutdown;
+pub(crate) use self::raft_thread::RaftThread;
+use self::reject::reject;
 pub(crate) use self::stop::panicked;
+use self::stop::{Shutdown, lock};
+use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{Discovery, MemberFileKeeper};
-use crate::shared_status::{ApplierProgress, SharedStatus};
+use crate::heal::{Discovery, ForeignPeers, Healing, MemberFileKeeper};
+use crate::shared_status::SharedStatus;
 use crate::skip::SkipNotes;
-use crate::transport::{Cluster, Deliver, Inbox};
-use little_raft_engine::error::{
-    self, MembersError, ProposeError, ReadError, StartError, StorageError,
-};
+use crate::transport::{Cluster, Deliver};
+use little_raft_engine::error::{self, ReadError, StartError, StorageError};
 use little_raft_engine::event::{Event, Observer};
 use little_raft_engine::pending::{Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
-    Applier, ApplyWork, EngineInput, FileWork, LogWork, ReadTask, RecordingChunk, ReplicaParts,
+    Applier, ApplyWork, EngineInput, LogWork, ReadTask, RecordingChunk, ReplicaParts,
 };
+
+/// The settings of a runtime, and the state that it shares with the startup code.
+pub(crate) struct RuntimeSettings {
+    /// The settings for repairs. Without them, corruption stops the replica.
+    pub(crate) healing: Option<Healing>,
+    /// The size of outgoing snapshot chunks.
+    pub(crate) chunk_bytes: usize,
+    /// Set when a stop is requested.
+    pub(crate) stopping: Cancellation,
+    pub(crate) foreign_peers: ForeignPeers,
+}
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
 pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> + Send>;
@@ -93,68 +103,64 @@ const EXTERNAL_LIMITS: Limits = Limits {
 
 /// The state that is shared between a replica's threads and its handles.
 ///
-/// The runtime holds no reference to the storage, because a handle can keep a stopped runtime alive
-/// while the storage is being reopened.
+/// The runtime lives as long as the handles. A repair closes its queues, and opens them again for a
+/// new engine. It holds no reference to the storage, so that the storage can be reopened.
 pub(crate) struct Runtime<M: RawStateMachine> {
+    settings: RuntimeSettings,
     inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
-    files: Queue<FileWork>,
-    record: Queue<RecordingChunk>,
-    member_file: Queue<Notice>,
-    /// Requests for an immediate scan, sent when a read encounters corruption.
-    scrub: Queue<()>,
+    /// Set when a read encounters corruption.
+    needs_scan: AtomicBool,
+    /// Set when a member of another cluster dials this replica.
+    needs_cluster_check: AtomicBool,
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
-    /// The user-defined version of the state machine.
-    pub(crate) version: String,
     downloads: downloads::Downloads,
-    /// The size of outgoing snapshot chunks.
-    chunk_bytes: usize,
-    observer: Observer,
+    pub(crate) observer: Observer,
     /// The handler for client requests, which is set once the replica has a handle.
     callers: OnceLock<RequestHandler>,
-    /// All threads except the Raft thread, which joins them before it exits.
+    /// The threads that the Raft thread joins when the engine ends.
     workers: Mutex<Vec<JoinHandle<()>>>,
+    /// Set when the engine has ended.
     cancellation: Cancellation,
     end: Shutdown,
-    /// Whether corruption leads to a repair instead of a stop.
-    is_repairable: bool,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Returns a runtime without threads.
-    fn new(status: SharedStatus, observer: Observer) -> Self {
+    /// Returns a runtime without an engine, whose queues are closed.
+    pub(crate) fn new(
+        id: ReplicaId,
+        timing: Timing,
+        observer: Observer,
+        settings: RuntimeSettings,
+    ) -> Self {
         Self {
+            settings,
             inbox: Queue::new(EXTERNAL_LIMITS),
             log: Queue::new(EXTERNAL_LIMITS),
             apply: Queue::new(EXTERNAL_LIMITS),
-            files: Queue::new(EXTERNAL_LIMITS),
-            record: Queue::new(EXTERNAL_LIMITS),
-            member_file: Queue::new(EXTERNAL_LIMITS),
-            scrub: Queue::new(EXTERNAL_LIMITS),
+            needs_scan: AtomicBool::new(false),
+            needs_cluster_check: AtomicBool::new(false),
             blocked: Mutex::default(),
-            status: Arc::new(status),
-            version: String::new(),
-            downloads: downloads::Downloads::new(),
-            chunk_bytes: 0,
+            status: Arc::new(SharedStatus::new(id, timing)),
+            downloads: downloads::Downloads::default(),
             observer,
             callers: OnceLock::new(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
             end: Shutdown::default(),
-            is_repairable: true,
         }
     }
 
-    /// Starts the transport and all threads. Snapshots are sent in chunks of `chunk_bytes`.
+    /// Starts the workers of a new engine, and returns the loop that the Raft thread must run. Any
+    /// previous loop must have returned. `connect` returns the started transport.
     pub(crate) fn start(
-        begun: ReplicaParts<M>,
-        mut cluster: SharedCluster,
-        observer: Observer,
-        chunk_bytes: usize,
+        self: &Arc<Self>,
+        parts: ReplicaParts<M>,
         aux_writers: AuxWriters,
-    ) -> Result<Arc<Self>, StartError> {
+        connect: impl FnOnce() -> Result<SharedCluster, StartError>,
+    ) -> Result<RaftThread<M>, StartError> {
         let ReplicaParts {
             mut engine,
             mut applier,
@@ -162,70 +168,60 @@ impl<M: RawStateMachine> Runtime<M> {
             mut files,
             mut scrubber,
             snapshots,
-        } = begun;
+        } = parts;
         let AuxWriters {
             record,
             notes,
             member_file,
         } = aux_writers;
-        scrubber.observer = Some(observer.clone());
-        let scrub = member_file.as_ref().map(|(keeper, _)| Scrub {
-            healing: keeper.healing.clone(),
-            scrubber,
-        });
-        applier.observer = Some(observer.clone());
-        files.observer = Some(observer.clone());
+        scrubber.observer = Some(self.observer.clone());
+        applier.observer = Some(self.observer.clone());
+        files.observer = Some(self.observer.clone());
         files.snapshots = staging::staged(snapshots.clone(), applier.machine());
         if record.is_some() {
             engine.record(clock::now());
         }
-        let progress = ApplierProgress {
-            applied: applier.shared_applied(),
-            last_matching_digest: applier.last_matching_digest(),
-        };
-        let status = SharedStatus::new(engine.raft(), progress, engine.time_ahead());
-        let version = scrub.as_ref().map(|scrub| scrub.healing.version.clone());
-        let runtime = Arc::new(Self {
-            version: version.unwrap_or_default(),
-            chunk_bytes,
-            is_repairable: member_file.is_some(),
-            ..Self::new(status, observer)
-        });
-        runtime.status.set_repair(
-            member_file
-                .as_ref()
-                .and_then(|(keeper, _)| keeper.last_repair()),
-        );
-        runtime.status.set_versions(applier.versions());
-        let inbox = Inbox::new(runtime.clone());
-        crate::transport::start(&mut cluster, inbox).map_err(StartError::Cluster)?;
+        self.open();
+        let repair = member_file
+            .as_ref()
+            .and_then(|(keeper, _)| keeper.last_repair());
+        self.status.engine_started(&engine, &applier, repair);
 
-        let raft_thread = RaftThread::new(runtime.clone(), engine, cluster.clone());
-        let started = runtime
-            .spawn("raft-log", move |runtime| {
-                workers::write_log(runtime, log, &cluster)
+        let started = connect().and_then(|cluster| {
+            let acknowledgments = cluster.clone();
+            self.spawn("raft-log", move |runtime| {
+                workers::write_log(runtime, log, &acknowledgments)
             })
-            .and_then(|()| {
-                runtime.spawn("raft-apply", move |runtime| {
-                    workers::apply(runtime, applier, &snapshots, notes.as_ref())
-                })
+            .map_err(StartError::Thread)?;
+            self.spawn("raft-apply", move |runtime| {
+                workers::apply(runtime, applier, &snapshots, notes.as_ref())
             })
-            .and_then(|()| {
-                runtime.spawn("raft-files", |runtime| workers::serve_files(runtime, files))
-            })
-            .and_then(|()| runtime.spawn_for("raft-record", record, workers::write_record))
-            .and_then(|()| runtime.spawn_for("raft-member-file", member_file, member_file::run))
-            .and_then(|()| {
-                runtime.spawn_for("raft-scrub", scrub, |runtime, scrub| scrub.run(runtime))
-            })
-            .and_then(|()| spawn(raft_thread));
-        match started {
-            Ok(()) => Ok(runtime),
-            Err(error) => {
-                runtime.end_workers();
-                Err(StartError::Thread(error))
-            }
-        }
+            .map_err(StartError::Thread)?;
+            Ok(cluster)
+        });
+        let cluster = started.inspect_err(|_| {
+            self.inbox.close();
+            self.reject_inputs([]);
+            self.end_workers();
+        })?;
+        let background = Background::new(self, files, scrubber, record, member_file);
+        Ok(RaftThread::new(self.clone(), engine, cluster, background))
+    }
+
+    /// Clears all state of the previous engine, and accepts inputs for the next one.
+    fn open(&self) {
+        *lock(&self.blocked) = Blocked::default();
+        self.cancellation.reset();
+        self.downloads.open();
+        self.log.open();
+        self.apply.open();
+        self.inbox.open();
+    }
+
+    /// Returns the user-defined version of the state machine.
+    pub(crate) fn version(&self) -> String {
+        let healing = self.settings.healing.as_ref();
+        healing.map_or_else(String::new, |it| it.version.clone())
     }
 
     /// Installs the handler for client requests.
@@ -266,9 +262,10 @@ impl<M: RawStateMachine> Runtime<M> {
         bytes_max: usize,
         select: fn(&Applier<M>, Vec<Entry>) -> T,
     ) -> Pending<T, ReadError> {
-        // Beyond the durable index, the storage may still hold entries that have been replaced.
-        let durable = self.status.get().durable;
+        let status = self.status.clone();
         self.export(move |applier| {
+            // Beyond the durable index, the storage may still hold entries that have been replaced.
+            let durable = status.get().durable;
             let entries = applier.applied_entries(first, durable, bytes_max);
             match entries {
                 Ok(entries) => Ok(select(applier, entries)),
@@ -284,7 +281,7 @@ impl<M: RawStateMachine> Runtime<M> {
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Answer::new();
-        let answer = repair::GuardedAnswer::new(answer, self.status.clone());
+        let answer = reject::GuardedAnswer::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
         // If the queue rejects the work item, the item is dropped. Dropping the item completes the
         // request with an error.
@@ -297,7 +294,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let (rejected, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
             Ok(()) => return,
             Err(Rejected::Full(work)) => (work, ReadError::Busy),
-            Err(Rejected::Closed(work)) => (work, repair::closed(&self.status)),
+            Err(Rejected::Closed(work)) => (work, reject::closed(&self.status)),
         };
         if let ApplyWork::Read(task) = rejected {
             task.fail(error);
@@ -337,60 +334,17 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn foreign_peer(&self, address: &str) {
-        // This can safely be dropped, because the peer keeps dialing.
-        let _ = self
-            .member_file
-            .offer(Notice::ForeignPeer(address.into()), address.len());
+        self.settings.foreign_peers.add(address.into());
+        self.needs_cluster_check.store(true, Ordering::Release);
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.callers.get()?(request)
+        self.callers.get().filter(|_| self.status.is_running())?(request)
     }
 
     fn emit(&self, event: &Event) {
         if self.status.record(event) {
             self.observer.emit(event);
         }
-    }
-}
-
-fn spawn<M: RawStateMachine>(raft_thread: RaftThread<M>) -> io::Result<()> {
-    let thread = thread::Builder::new().name("raft".into());
-    thread.spawn(move || raft_thread.run()).map(drop)
-}
-
-/// Fails a request that was never queued and therefore had no effect.
-fn reject<M: RawStateMachine>(rejected: Rejected<EngineInput<M>>, status: &SharedStatus) {
-    let (input, propose, read, members) = match rejected {
-        Rejected::Full(input) => (
-            input,
-            ProposeError::Busy,
-            ReadError::Busy,
-            MembersError::Busy,
-        ),
-        Rejected::Closed(input) if status.is_repairing() => (
-            input,
-            ProposeError::Repairing,
-            ReadError::Repairing,
-            MembersError::Repairing,
-        ),
-        Rejected::Closed(input) => (
-            input,
-            ProposeError::Stopped,
-            ReadError::Stopped,
-            MembersError::Stopped,
-        ),
-    };
-    match input {
-        EngineInput::Propose(proposal) => proposal.waiter.fail(propose),
-        EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => task.fail(read),
-        EngineInput::Query(_, answer) => answer.send(Err(read)),
-        EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
-        // Dropping the request reports that leadership was not transferred.
-        EngineInput::TransferLeadership(request) => drop(request),
-        EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
-        EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
-        EngineInput::Scrubbed(_) => {}
-        EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }
 }

@@ -82,7 +82,7 @@ impl<M: RawStateMachine> Pause for Backoff<M> {
             .delay
             .map_or(BACKOFF_MIN, |previous| BACKOFF_MAX.min(2 * previous));
         self.delay = Some(delay);
-        !runtime.apply.wait_until_closed(delay)
+        !runtime.cancellation.wait(delay)
     }
 
     fn resume(&mut self) {

@@ -38,6 +38,7 @@ struct State<T> {
 }
 
 impl<T> Queue<T> {
+    /// Returns a closed queue.
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             state: Mutex::new(State {
@@ -45,7 +46,7 @@ impl<T> Queue<T> {
                 count: 0,
                 bytes: 0,
                 wakes_for: None,
-                is_closed: false,
+                is_closed: true,
             }),
             filled: Condvar::new(),
             limits,
@@ -110,6 +111,12 @@ impl<T> Queue<T> {
         (!state.is_closed).then(|| state.take())
     }
 
+    /// Opens the queue, and drops any items that its previous consumer has left.
+    pub(super) fn open(&self) {
+        drop(self.drain());
+        self.lock().is_closed = false;
+    }
+
     /// Closes the queue. The remaining items can be [drained](Self::drain).
     pub(super) fn close(&self) {
         self.lock().is_closed = true;
@@ -119,19 +126,6 @@ impl<T> Queue<T> {
     /// Removes and returns the items that remain after closing.
     pub(super) fn drain(&self) -> VecDeque<T> {
         self.lock().take()
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.lock().is_closed
-    }
-
-    /// Waits until the queue is closed, for at most `timeout`. Returns whether it is closed.
-    pub(super) fn wait_until_closed(&self, timeout: Duration) -> bool {
-        let is_open = |state: &mut State<T>| !state.is_closed;
-        let waited = self
-            .filled
-            .wait_timeout_while(self.lock(), timeout, is_open);
-        waited.unwrap_or_else(PoisonError::into_inner).0.is_closed
     }
 
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
@@ -169,10 +163,12 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn queue() -> Queue<u8> {
-        Queue::new(Limits {
+        let queue = Queue::new(Limits {
             count_max: 2,
             bytes_max: 10,
-        })
+        });
+        queue.open();
+        queue
     }
 
     #[test]
@@ -204,6 +200,16 @@ mod tests {
         assert_eq!(queue.offer(2, 0), Err(Rejected::Closed(2)));
         queue.push(3);
         assert_eq!((queue.take(SECOND), queue.drain()), (None, [1].into()));
+    }
+
+    #[test]
+    fn reopened_queue_has_no_old_items() {
+        let queue = queue();
+        queue.push(1);
+        queue.close();
+        queue.open();
+        queue.push(2);
+        assert_eq!(queue.take(SECOND), Some([2].into()));
     }
 
     #[test]

@@ -1,40 +1,45 @@
 //! The main loop of a replica.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::{InstanceId, Now};
 
+use super::background::Background;
 use super::batching::{self, Batch};
-use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
-use little_raft_engine::pending;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Lateness, step_all};
 
-/// The thread that runs the algorithm and has exclusive access to it.
-pub(super) struct RaftThread<M: RawStateMachine> {
+/// The state of the Raft thread while an engine is running.
+pub(crate) struct RaftThread<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     engine: Engine<M>,
     cluster: SharedCluster,
+    background: Background<M>,
     /// The membership version that was last passed to the transport.
     members_version: u64,
-    /// The instance id that was last reported to the member file's thread.
+    /// The instance id that was last passed to the member file.
     instance: Option<InstanceId>,
     lateness: Lateness,
     batch: Batch<EngineInput<M>>,
 }
 
 impl<M: RawStateMachine> RaftThread<M> {
-    pub(super) fn new(runtime: Arc<Runtime<M>>, engine: Engine<M>, cluster: SharedCluster) -> Self {
+    pub(super) fn new(
+        runtime: Arc<Runtime<M>>,
+        engine: Engine<M>,
+        cluster: SharedCluster,
+        background: Background<M>,
+    ) -> Self {
         Self {
             runtime,
             engine,
             cluster,
+            background,
             members_version: 0,
             instance: None,
             lateness: Lateness::default(),
@@ -42,19 +47,29 @@ impl<M: RawStateMachine> RaftThread<M> {
         }
     }
 
-    /// Runs the replica until it stops, and then shuts it down.
-    pub(super) fn run(mut self) {
-        pending::enter_replica_thread();
-        match catch_unwind(AssertUnwindSafe(|| self.run_algorithm())) {
-            Ok(Ok(())) => {}
-            Ok(Err(reason)) => self.runtime.fail(reason),
-            Err(panic) => self.runtime.fail(panicked(&*panic)),
-        }
+    /// Runs the engine until it ends, and then completes its requests and joins its workers.
+    pub(crate) fn run(mut self) {
         let runtime = self.runtime.clone();
-        // User code may panic when it is dropped. Catch the panic, because the callers that are
-        // waiting for the shutdown must still be notified.
-        drop(catch_unwind(AssertUnwindSafe(|| self.end())));
-        runtime.ended();
+        runtime.guard(|| self.run_algorithm());
+        self.background.engine_ended();
+        // Complete the pending requests first, because a worker may still be writing a large
+        // snapshot. Each step has its own guard, because user code may panic when it is dropped.
+        runtime.guard(|| {
+            runtime.reject_inputs(self.batch.take(clock::monotonic()));
+            let completions = if runtime.status.is_repairing() {
+                self.engine.stop_for_repair()
+            } else {
+                self.engine
+                    .stop(runtime.status.stop_reason() == Some(StopReason::Removed))
+            };
+            completions.wake_all();
+            Ok(())
+        });
+        runtime.guard(|| {
+            runtime.end_workers();
+            drop(self.background);
+            Ok(())
+        });
     }
 
     fn run_algorithm(&mut self) -> Result<(), StopReason> {
@@ -63,6 +78,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             self.step(now, inputs);
             let outputs = self.engine.take_outputs(now);
             self.dispatch(outputs)?;
+            self.background.poll(now.monotonic);
             if self.runtime.is_stop_due() {
                 return Err(StopReason::Requested);
             }
@@ -119,10 +135,9 @@ impl<M: RawStateMachine> RaftThread<M> {
             .engine
             .deadline()
             .map(|at| at.max(self.lateness.excused_until));
-        let deadline = wake_at.into_iter().chain(self.runtime.stop_by()).min();
-        deadline.map_or(Duration::MAX, |at| {
-            Duration::from_nanos(at.saturating_sub(clock::monotonic()))
-        })
+        let deadlines = wake_at.into_iter().chain(self.runtime.stop_by());
+        let deadline = deadlines.fold(self.background.deadline(), u64::min);
+        Duration::from_nanos(deadline.saturating_sub(clock::monotonic()))
     }
 
     /// Dispatches each output to the responsible thread, without blocking.
@@ -136,7 +151,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             runtime.log.push(write);
         }
         for work in outputs.files {
-            runtime.files.push(work);
+            self.background.run_file_work(work);
         }
         for work in outputs.apply {
             match work {
@@ -144,12 +159,11 @@ impl<M: RawStateMachine> RaftThread<M> {
                 work => runtime.apply.push(work),
             }
         }
-        if let Some(part) = outputs.record {
-            let bytes = part.bytes.len();
-            if runtime.record.offer(part, bytes).is_err() {
-                // The recorder's disk cannot keep up.
-                self.engine.lose_record(clock::now());
-            }
+        if outputs
+            .record
+            .is_some_and(|chunk| !self.background.record(chunk))
+        {
+            self.engine.lose_record(clock::now());
         }
         let engine = &self.engine;
         runtime
@@ -158,8 +172,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let instance = engine.raft().instance();
         let has_new_instance = std::mem::replace(&mut self.instance, instance) != instance;
         if has_new_members || has_new_instance {
-            // One pending notification is enough.
-            let _ = runtime.member_file.offer(super::Notice::MembersChanged, 0);
+            self.background.members_changed();
         }
         for event in &outputs.events {
             if runtime.status.record(event) {
@@ -180,21 +193,5 @@ impl<M: RawStateMachine> RaftThread<M> {
             self.cluster.members_changed(&membership.members);
         }
         has_changed
-    }
-
-    /// Completes all pending requests, and stops the other threads.
-    fn end(mut self) {
-        let reason = self.runtime.status.stop_reason();
-        self.runtime
-            .reject_inputs(self.batch.take(clock::monotonic()));
-        let is_removed = reason == Some(StopReason::Removed);
-        // Complete the pending requests before joining the workers, because a worker may still be
-        // writing a large snapshot.
-        if self.runtime.status.is_repairing() {
-            self.engine.stop_for_repair().wake_all()
-        } else {
-            self.engine.stop(is_removed).wake_all()
-        }
-        self.runtime.end_workers();
     }
 }

@@ -64,7 +64,7 @@ impl<M: RawStateMachine> Runtime<M> {
                 self.has_read(to, SnapshotRead::Chunk(chunk.into()));
                 Ok(())
             };
-            let mut writer = ChunkWriter::new(begin, self.chunk_bytes, on_chunk);
+            let mut writer = ChunkWriter::new(begin, self.settings.chunk_bytes, on_chunk);
             let written = source.write_from(begin, &mut self.cancellation.wrap(&mut writer));
             let written = written.and_then(|()| writer.finish());
             if self.cancellation.is_cancelled() {

@@ -11,16 +11,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::OnceLock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use little_raft_core::Input;
 
+use super::Runtime;
 use super::queue::Rejected;
-use super::{Runtime, reject};
+use super::reject::reject;
 use crate::clock;
+use crate::heal::Corruption;
 use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
-use little_raft_engine::event::Event;
+use little_raft_engine::event::{Event, Repair};
 use little_raft_engine::pending::{self, Answer, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
@@ -49,9 +51,18 @@ impl Default for Shutdown {
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Resolves once all threads have exited, and the storage and the state machine have been
-    /// dropped.
-    pub(crate) fn when_ended(&self) -> Pending<(), StopReason> {
+    /// Starts a graceful shutdown or interrupts the repair. Resolves once all resources are
+    /// released.
+    pub(crate) fn stop(&self) -> Pending<(), StopReason> {
+        self.settings.stopping.cancel();
+        let election = self.status.get().timing.election;
+        let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
+        if self.end.stop_by.set(stop_by).is_ok() {
+            // Transfer leadership first, so that the followers do not have to wait for an election
+            // timeout.
+            let input = Input::TransferLeadership(None);
+            self.inbox.push(EngineInput::Raft(input));
+        }
         let (answer, pending) = Answer::new();
         let mut waiting = lock(&self.end.waiting);
         if let Some(waiting) = &mut *waiting {
@@ -61,18 +72,6 @@ impl<M: RawStateMachine> Runtime<M> {
             answer.send(self.stop_result());
         }
         pending
-    }
-
-    /// Starts a graceful shutdown.
-    pub(crate) fn stop(&self) {
-        let election = self.status.get().timing.election;
-        let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
-        if self.end.stop_by.set(stop_by).is_ok() {
-            // Transfer leadership first, so that the followers do not have to wait for an election
-            // timeout.
-            let input = Input::TransferLeadership(None);
-            self.inbox.push(EngineInput::Raft(input));
-        }
     }
 
     /// Transfers leadership before the replica stops because of a failure outside the Raft
@@ -104,48 +103,68 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Notifies the waiters that all threads have exited, and that the storage and the transport
     /// are released.
-    pub(super) fn ended(&self) {
+    pub(crate) fn notify_stopped(&self) {
         let waiting = lock(&self.end.waiting).take();
         for answer in waiting.into_iter().flatten() {
             answer.send(self.stop_result());
         }
     }
 
-    pub(crate) fn stop_result(&self) -> Result<(), StopReason> {
+    fn stop_result(&self) -> Result<(), StopReason> {
         let failure = self.status.stop_reason().filter(StopReason::is_failure);
         failure.map_or(Ok(()), Err)
     }
 
-    /// Starts the shutdown without waiting for it. Only the first reason is recorded.
-    pub(super) fn fail(&self, reason: StopReason) {
-        let repair = self.repair_for(&reason);
+    /// Ends the engine, without waiting for it. A repair follows if the reason is corruption. Only
+    /// the first reason is recorded.
+    pub(crate) fn fail(&self, reason: StopReason) {
+        let corruption = Corruption::of(&reason).filter(|_| self.settings.healing.is_some());
+        let repair = corruption.map(|it| Repair::new(it.to_string(), SystemTime::now()));
         let is_final = repair.is_none();
-        let is_first = self.status.stopped(reason.clone(), repair);
+        let is_first = self.status.engine_ended(reason.clone(), repair);
         self.inbox.close();
         if is_first && is_final {
-            self.report_stop(reason);
+            self.observer.emit(&Event::Stopped(reason));
         }
     }
 
-    pub(super) fn report_stop(&self, reason: StopReason) {
-        self.observer.emit(&Event::Stopped(reason));
+    /// Marks a replica without an engine as stopped, unless it already is.
+    pub(crate) fn stop_permanently(&self, reason: StopReason) {
+        if self.status.stopped(reason.clone()) {
+            self.observer.emit(&Event::Stopped(reason));
+        }
+    }
+
+    /// Ends the engine if `find` reports corruption in the current state machine.
+    #[cfg(feature = "internals")]
+    pub(crate) fn report_corruption(
+        self: &Arc<Self>,
+        find: impl FnOnce(&M) -> Option<String> + Send + 'static,
+    ) {
+        let runtime = self.clone();
+        let check = move |applier: &little_raft_engine::Applier<M>| {
+            if let Some(text) = find(applier.machine()) {
+                runtime.transfer_leadership_and_wait();
+                runtime.fail(StopReason::CorruptState(text.into()));
+                runtime.apply.close();
+            }
+        };
+        self.apply
+            .push(little_raft_engine::ApplyWork::Export(Box::new(check)));
     }
 
     /// Rejects the inputs in `waiting` and in the inbox.
-    pub(super) fn reject_inputs(&self, waiting: impl Iterator<Item = EngineInput<M>>) {
-        for input in waiting.chain(self.inbox.drain()) {
+    pub(super) fn reject_inputs(&self, waiting: impl IntoIterator<Item = EngineInput<M>>) {
+        for input in waiting.into_iter().chain(self.inbox.drain()) {
             reject(Rejected::Closed(input), &self.status);
         }
     }
 
-    /// Stops and joins all threads except the Raft thread.
+    /// Cancels all work, and joins the worker threads.
     pub(super) fn end_workers(&self) {
         self.cancellation.cancel();
         self.log.close();
-        self.files.close();
-        self.record.close();
-        self.member_file.close();
-        self.scrub.close();
+
         self.apply.close();
         self.downloads.close();
         // A worker thread may spawn another worker thread before it exits, so loop until none
@@ -158,16 +177,15 @@ impl<M: RawStateMachine> Runtime<M> {
         self.discard(self.apply.drain());
     }
 
-    /// Starts a thread for an optional component, if it is present.
-    pub(super) fn spawn_for<T: Send + 'static>(
-        self: &Arc<Self>,
-        name: &str,
-        part: Option<T>,
-        body: fn(&Self, T) -> Result<(), StopReason>,
-    ) -> io::Result<()> {
-        part.map_or(Ok(()), |part| {
-            self.spawn(name, move |runtime| body(runtime, part))
-        })
+    /// Runs `body` as a part of the replica. An error or a panic ends the engine.
+    pub(super) fn guard(&self, body: impl FnOnce() -> Result<(), StopReason>) {
+        pending::set_replica_thread(true);
+        match catch_unwind(AssertUnwindSafe(body)) {
+            Ok(Ok(())) => {}
+            Ok(Err(reason)) => self.fail(reason),
+            Err(panic) => self.fail(panicked(&*panic)),
+        }
+        pending::set_replica_thread(false);
     }
 
     /// Starts a worker thread. An error or a panic in `body` stops the replica.
@@ -177,14 +195,8 @@ impl<M: RawStateMachine> Runtime<M> {
         body: impl FnOnce(&Arc<Self>) -> Result<(), StopReason> + Send + 'static,
     ) -> io::Result<()> {
         let runtime = self.clone();
-        let worker = thread::Builder::new().name(name.into()).spawn(move || {
-            pending::enter_replica_thread();
-            match catch_unwind(AssertUnwindSafe(|| body(&runtime))) {
-                Ok(Ok(())) => {}
-                Ok(Err(reason)) => runtime.fail(reason),
-                Err(panic) => runtime.fail(panicked(&*panic)),
-            }
-        })?;
+        let thread = thread::Builder::new().name(name.into());
+        let worker = thread.spawn(move || runtime.guard(|| body(&runtime)))?;
         let mut workers = lock(&self.workers);
         workers.retain(|worker| !worker.is_finished());
         workers.push(worker);

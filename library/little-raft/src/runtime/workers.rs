@@ -10,7 +10,7 @@ use little_raft_core::{Input, SnapshotMeta};
 
 use super::pause::Backoff;
 use super::stop::panicked;
-use super::{RecordWriter, Runtime, SharedCluster};
+use super::{Runtime, SharedCluster};
 use crate::clock;
 use crate::platform::coarse_uptime;
 use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep, TRACE_FILE};
@@ -19,17 +19,14 @@ use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
-    APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FileWork, FileWorker, FullSnapshot,
-    Job, LogWriter, RecordingChunk, SnapshotRead,
+    APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, Job, LogWriter,
+    SnapshotRead,
 };
 
 /// The delay before a write to a full disk is retried.
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
-/// sender's own timeout is shorter.
-const ABANDONED: Duration = Duration::from_secs(120);
 /// The interval at which the log and the skip notes are polled for a poison entry.
 const SKIP_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a stopping replica continues to apply committed entries.
@@ -81,56 +78,6 @@ pub(super) fn write_log<M: RawStateMachine>(
     }
     log.run(runtime.log.drain())?;
     Ok(log.maintain()?)
-}
-
-/// Reads old entries for lagging followers, and stores incoming snapshots.
-pub(super) fn serve_files<M: RawStateMachine>(
-    runtime: &Runtime<M>,
-    mut files: FileWorker,
-) -> Result<(), StopReason> {
-    let mut last_chunk: Option<Instant> = None;
-    while let Some(works) = runtime
-        .files
-        .take(last_chunk.map_or(Duration::MAX, |_| ABANDONED))
-    {
-        for work in works {
-            let is_chunk = matches!(work, FileWork::Chunk(..));
-            runtime.inbox.push(files.run(work));
-            last_chunk = is_chunk.then(Instant::now).or(last_chunk);
-        }
-        if last_chunk.take_if(|at| at.elapsed() >= ABANDONED).is_some() {
-            files.pause_snapshot();
-        }
-        if std::mem::take(&mut files.has_found_corruption) {
-            // One pending request is enough.
-            let _ = runtime.scrub.offer((), 0);
-        }
-    }
-    Ok(())
-}
-
-/// Writes the flight recorder's files.
-pub(super) fn write_record<M: RawStateMachine>(
-    runtime: &Runtime<M>,
-    mut keep: RecordWriter,
-) -> Result<(), StopReason> {
-    let mut has_failed = false;
-    let mut keep_all = |parts: VecDeque<RecordingChunk>| {
-        for part in parts {
-            if let Err(error) = keep(part) {
-                if !std::mem::replace(&mut has_failed, true) {
-                    let text =
-                        format!("cannot write the flight recording, which will have gaps: {error}");
-                    runtime.observer.warn(text);
-                }
-            }
-        }
-    };
-    while let Some(parts) = runtime.record.take(Duration::MAX) {
-        keep_all(parts);
-    }
-    keep_all(runtime.record.drain());
-    Ok(())
 }
 
 /// Applies committed entries, and serves reads in between.
@@ -194,7 +141,7 @@ fn handle_poison_entries<M: RawStateMachine>(
         };
         match entries.poll(applier, &facts)? {
             SkipStep::Done => return Ok(true),
-            _ if runtime.apply.is_closed() => return Ok(false),
+            _ if runtime.cancellation.is_cancelled() => return Ok(false),
             SkipStep::Wait => {}
             SkipStep::Propose(command) => runtime.inbox.push(EngineInput::Skip(command)),
             SkipStep::Warn(text) => runtime.observer.warn(text),

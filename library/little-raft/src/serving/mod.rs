@@ -140,7 +140,7 @@ fn serve<M: RawStateMachine>(
         }
         Request::Join(newcomer) => joining::add(replica, newcomer)?,
         Request::Chunk { id, index_min, .. } => {
-            let runtime = replica()?.runtime().into_owned();
+            let runtime = replica()?.runtime().clone();
             chunk(&runtime, id, index_min, time).map_err(|text| Failure::Rejected(text.into()))
         }
     })
@@ -188,7 +188,7 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         instance: status.instance,
         token_hash: status.token_hash,
         members: status.members.to_vec(),
-        version: replica.runtime().version.clone(),
+        version: replica.runtime().version(),
         has_leader: status.leader.is_some(),
         applied: status.applied,
     };

@@ -1,70 +1,69 @@
 //! Runs WAL checkpoints and segment maintenance off the append path.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::{self, JoinHandle};
 
 use little_raft_wal::{AppendError, Maintainer};
 
+use crate::pool::Pool;
+
 /// A runner for WAL maintenance, on either a background thread or the caller's thread. When
 /// dropped, it waits for pending work to finish.
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     task: Arc<Task>,
-    thread: Option<(SyncSender<()>, JoinHandle<()>)>,
+    pool: Option<Arc<Pool>>,
 }
 
 struct Task {
     maintainer: Maintainer,
+    is_queued: AtomicBool,
     checkpoint_due: AtomicBool,
 }
 
-impl Upkeep {
-    pub(super) fn new(maintainer: Maintainer, has_thread: bool) -> io::Result<Self> {
+impl Maintenance {
+    pub(super) fn new(maintainer: Maintainer, has_thread: bool) -> Self {
         let task = Arc::new(Task {
             maintainer,
+            is_queued: AtomicBool::new(false),
             checkpoint_due: AtomicBool::new(false),
         });
-        let thread = has_thread.then(|| spawn(task.clone())).transpose()?;
-        Ok(Self { task, thread })
+        let pool = has_thread.then(|| Pool::serial("raft-maintain"));
+        Self { task, pool }
     }
 
     /// Deletes obsolete segments and prepares the next one.
     pub(super) fn run(&self) {
-        match &self.thread {
-            // A full channel means that a run is already pending.
-            Some((wake, _)) => _ = wake.try_send(()),
-            None => self.task.run(),
+        if self.task.is_queued.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let task = self.task.clone();
+        let job = Box::new(move || task.run());
+        if self
+            .pool
+            .as_ref()
+            .is_none_or(|it| it.submit(0, job).is_err())
+        {
+            self.task.run();
         }
     }
 
     pub(super) fn run_with_checkpoint(&self) {
-        self.task.checkpoint_due.store(true, Ordering::Release);
+        self.task.checkpoint_due.store(true, Ordering::SeqCst);
         self.run();
     }
 }
 
-impl Drop for Upkeep {
+impl Drop for Maintenance {
     fn drop(&mut self) {
-        if let Some((wake, thread)) = self.thread.take() {
-            drop(wake);
-            // If the maintenance thread panicked, the panic has already been printed, and the log
-            // is closing anyway.
-            let _ = thread.join();
+        if let Some(pool) = &self.pool {
+            pool.finish();
         }
     }
 }
 
-fn spawn(task: Arc<Task>) -> io::Result<(SyncSender<()>, JoinHandle<()>)> {
-    let (wake, woken) = sync_channel(1);
-    let builder = thread::Builder::new().name("raft-log-upkeep".into());
-    let thread = builder.spawn(move || woken.iter().for_each(|()| task.run()))?;
-    Ok((wake, thread))
-}
-
 impl Task {
     fn run(&self) {
+        self.is_queued.store(false, Ordering::SeqCst);
         match self.try_run() {
             // The error that closed the log has already been reported.
             Ok(()) | Err(AppendError::Closed { .. }) => {}
@@ -74,7 +73,7 @@ impl Task {
     }
 
     fn try_run(&self) -> Result<(), AppendError> {
-        if self.checkpoint_due.swap(false, Ordering::Acquire) {
+        if self.checkpoint_due.swap(false, Ordering::SeqCst) {
             self.maintainer.checkpoint()?;
         }
         self.maintainer.run().map(drop)

@@ -1,0 +1,217 @@
+//! The timers and the occasional blocking work of a running replica.
+//!
+//! The Raft thread only decides when a job is due. Each kind of job has its own [`Worker`], so that
+//! a long scan or an unresponsive peer does not delay a snapshot transfer.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use little_raft_engine::event::Event;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{FileWork, FileWorker, RecordingChunk, Scrubber};
+
+use super::stop::lock;
+use super::{RecordWriter, Runtime, member_file, scrub};
+use crate::heal::{Discovery, MemberFileKeeper};
+use crate::pool::{Job, Pool};
+
+/// The resolution of the timers, in nanoseconds.
+const TICK: u64 = 100_000_000;
+/// The interval at which a replica with an empty log checks its cluster.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
+/// sender's own timeout is shorter.
+const ABANDONED: Duration = Duration::from_secs(120);
+
+/// The workers of one engine. Dropping them waits for their jobs.
+pub(super) struct Background<M: RawStateMachine> {
+    runtime: Arc<Runtime<M>>,
+    files: Worker<M, FileWorker>,
+    scrub: Worker<M, Scrubber>,
+    /// The flight recorder's writer, and whether it has failed before.
+    recorder: Option<Worker<M, (RecordWriter, bool)>>,
+    member_file: Option<Worker<M, (MemberFileKeeper, Discovery)>>,
+    last_chunk: Option<Instant>,
+    next_tick: u64,
+}
+
+impl<M: RawStateMachine> Background<M> {
+    pub(super) fn new(
+        runtime: &Arc<Runtime<M>>,
+        files: FileWorker,
+        scrubber: Scrubber,
+        recorder: Option<RecordWriter>,
+        member_file: Option<(MemberFileKeeper, Discovery)>,
+    ) -> Self {
+        let mut member_file = member_file.map(|it| Worker::new(runtime, "raft-member-file", it));
+        if let Some(worker) = &mut member_file {
+            worker.push(|runtime, (keeper, _)| {
+                if let Some(repair) = keeper.last_repair().filter(|it| it.ended.is_none()) {
+                    runtime.observer.emit(&Event::Healing(repair));
+                }
+                member_file::update(runtime, keeper);
+            });
+        }
+        Self {
+            runtime: runtime.clone(),
+            files: Worker::new(runtime, "raft-files", files),
+            scrub: Worker::new(runtime, "raft-scrub", scrubber),
+            recorder: recorder.map(|it| Worker::new(runtime, "raft-record", (it, false))),
+            member_file,
+            last_chunk: None,
+            next_tick: 0,
+        }
+    }
+
+    /// Reads old entries for a lagging follower, or stores a chunk of an incoming snapshot.
+    pub(super) fn run_file_work(&mut self, work: FileWork) {
+        if matches!(work, FileWork::Chunk(..)) {
+            self.last_chunk = Some(Instant::now());
+        }
+        self.files.push(|runtime, files| {
+            if !runtime.cancellation.is_cancelled() {
+                runtime.inbox.push(files.run(work));
+            }
+            if std::mem::take(&mut files.has_found_corruption) {
+                runtime.needs_scan.store(true, Ordering::Relaxed);
+            }
+        });
+    }
+
+    /// Writes a chunk of the flight recording. Returns `false` if the disk cannot keep up.
+    pub(super) fn record(&self, chunk: RecordingChunk) -> bool {
+        let Some(recorder) = &self.recorder else {
+            return false;
+        };
+        let bytes = chunk.bytes.len();
+        let job = recorder.job(|runtime, (write, has_failed)| {
+            if let Some(error) = write(chunk).err().filter(|_| !*has_failed) {
+                *has_failed = true;
+                let text =
+                    format!("cannot write the flight recording, which will have gaps: {error}");
+                runtime.observer.warn(text);
+            }
+        });
+        recorder.pool.submit(bytes, job).is_ok()
+    }
+
+    pub(super) fn members_changed(&mut self) {
+        if let Some(worker) = &mut self.member_file {
+            worker.push(|runtime, (keeper, _)| member_file::update(runtime, keeper));
+        }
+    }
+
+    /// Records the stop reason, if it affects the next start.
+    pub(super) fn engine_ended(&mut self) {
+        let reason = self.runtime.status.stop_reason();
+        if let Some((worker, reason)) = self.member_file.as_mut().zip(reason) {
+            worker.push(move |_, (keeper, _)| keeper.stopped(&reason));
+        }
+    }
+
+    /// Returns the monotonic time at which [`poll`](Self::poll) must be called.
+    pub(super) fn deadline(&self) -> u64 {
+        self.next_tick
+    }
+
+    /// Starts the jobs that are due.
+    pub(super) fn poll(&mut self, now: u64) {
+        if now < self.next_tick {
+            return;
+        }
+        self.next_tick = now + TICK;
+        let is_abandoned = |at: &mut Instant| at.elapsed() >= ABANDONED;
+        if self.files.poll().is_some() && self.last_chunk.take_if(is_abandoned).is_some() {
+            self.files.push(|_, files| files.pause_snapshot());
+        }
+        self.poll_scrub();
+        self.poll_cluster_check();
+    }
+
+    fn poll_scrub(&mut self) {
+        let Some((healing, idle)) = self
+            .runtime
+            .settings
+            .healing
+            .as_ref()
+            .zip(self.scrub.poll())
+        else {
+            return;
+        };
+        let is_requested = self.runtime.needs_scan.swap(false, Ordering::Relaxed);
+        if is_requested || idle >= healing.options.scrub_interval {
+            let healing = healing.clone();
+            self.scrub
+                .push(move |runtime, scrubber| scrub::run(runtime, scrubber, &healing));
+        }
+    }
+
+    fn poll_cluster_check(&mut self) {
+        let Some(worker) = &mut self.member_file else {
+            return;
+        };
+        let Some(idle) = worker.poll() else { return };
+        let is_requested = self
+            .runtime
+            .needs_cluster_check
+            .swap(false, Ordering::Acquire);
+        if is_requested || (idle >= PROBE_INTERVAL && self.runtime.status.get().last == 0) {
+            worker.push(|runtime, (keeper, discovery)| {
+                if let Some(reason) = member_file::check_cluster(runtime, keeper, discovery) {
+                    runtime.fail(reason);
+                }
+            });
+        }
+    }
+}
+
+/// Runs jobs on a state `S`, in order. It has a thread only while it has jobs.
+struct Worker<M: RawStateMachine, S> {
+    runtime: Arc<Runtime<M>>,
+    state: Arc<Mutex<S>>,
+    pool: Arc<Pool>,
+    /// The last time at which the worker is known to have had a job.
+    busy_at: Instant,
+}
+
+impl<M: RawStateMachine, S: Send + 'static> Worker<M, S> {
+    fn new(runtime: &Arc<Runtime<M>>, name: &'static str, state: S) -> Self {
+        Self {
+            runtime: runtime.clone(),
+            state: Arc::new(Mutex::new(state)),
+            pool: Pool::serial(name),
+            busy_at: Instant::now(),
+        }
+    }
+
+    fn push(&mut self, body: impl FnOnce(&Runtime<M>, &mut S) + Send + 'static) {
+        self.busy_at = Instant::now();
+        self.pool.push(self.job(body));
+    }
+
+    fn job(&self, body: impl FnOnce(&Runtime<M>, &mut S) + Send + 'static) -> Job {
+        let (runtime, state) = (self.runtime.clone(), self.state.clone());
+        Box::new(move || {
+            runtime.guard(|| {
+                body(&runtime, &mut lock(&state));
+                Ok(())
+            })
+        })
+    }
+
+    /// Returns how long the worker has been idle, or `None` if it has a job.
+    fn poll(&mut self) -> Option<Duration> {
+        if self.pool.poll_idle() {
+            return Some(self.busy_at.elapsed());
+        }
+        self.busy_at = Instant::now();
+        None
+    }
+}
+
+impl<M: RawStateMachine, S> Drop for Worker<M, S> {
+    fn drop(&mut self) {
+        self.pool.finish();
+    }
+}

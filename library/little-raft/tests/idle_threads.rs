@@ -1,0 +1,38 @@
+//! Counts the threads of idle replicas. The test has its own binary, because it counts all threads
+//! of the process.
+#![cfg(target_os = "linux")]
+#![allow(missing_docs)]
+
+mod common;
+
+use common::{Dir, Journal, members, outcome, stop, timing, until};
+use little_raft::Replica;
+
+fn threads() -> usize {
+    let tasks = std::fs::read_dir("/proc/self/task");
+    tasks.expect("procfs should be mounted").count()
+}
+
+#[test]
+fn idle_replica_of_three_has_twelve_threads() {
+    let (dir, members) = (Dir::new("idle-threads"), members(3));
+    let before = threads();
+    let replicas = [1, 2, 3].map(|id: u64| {
+        Replica::builder(id)
+            .members(members.clone())
+            .data_dir(dir.0.join(id.to_string()))
+            .timing(timing())
+            .start(Journal::default)
+            .expect("replica should start")
+    });
+    for replica in &replicas {
+        until("a commit", || outcome(replica.propose("x".into())).ok());
+    }
+    until("idle replicas", || {
+        (threads() == before + 3 * 12).then_some(())
+    });
+    stop(replicas);
+    until("the end of all threads", || {
+        (threads() == before).then_some(())
+    });
+}
