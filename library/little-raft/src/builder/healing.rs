@@ -66,6 +66,7 @@ impl<M: RawStateMachine> Builder<M> {
             .log_dir(self.chosen_data_dir())
             .version(version)
             .options(self.healing_options.clone());
+        healing.addresses = self.configured_addresses();
         healing.waits_for_all = self.bootstrap.wait_for_all;
         Some(healing)
     }

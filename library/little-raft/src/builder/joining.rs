@@ -16,14 +16,20 @@ impl<M: RawStateMachine> Builder<M> {
             (true, None) => None,
             (false, _) => Some(self.newcomer()?),
         };
+        let addresses = self.configured_addresses();
+        let timeout = self.bootstrap.join_timeout;
+        join(&*self.peers().0, &addresses, newcomer.as_ref(), timeout)
+    }
+
+    /// Returns the addresses to join, followed by those of the other configured members.
+    pub(super) fn configured_addresses(&self) -> Vec<String> {
         let mut addresses = self.join_at.clone();
         for member in &self.members {
             if member.id != self.id && !addresses.contains(&member.address) {
                 addresses.push(member.address.clone());
             }
         }
-        let timeout = self.bootstrap.join_timeout;
-        join(&*self.peers().0, &addresses, newcomer.as_ref(), timeout)
+        addresses
     }
 
     fn newcomer(&self) -> Result<Newcomer, StartError> {

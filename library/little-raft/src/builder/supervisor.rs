@@ -182,6 +182,9 @@ impl<M: RawStateMachine> Supervisor<M> {
                     None | Some(Err(HealError::Alone)) => return Err(repair.error),
                     Some(Err(why)) => {
                         tracing::error!(id = %self.settings.id, "cannot repair this member: {why}");
+                        if matches!(why, HealError::Removed) {
+                            self.runtime.stop_permanently(StopReason::Removed);
+                        }
                         return Err(repair.error);
                     }
                 }

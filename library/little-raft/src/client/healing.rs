@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Codec, Identity, ReplicaId, SnapshotMeta};
+use little_raft_core::{Codec, Identity, Membership, ReplicaId, SnapshotMeta};
 use little_raft_engine::startup_decision::PeerReply;
 
 use super::blocking::{BlockingClient, after, read};
@@ -35,12 +35,10 @@ impl BlockingClient {
         PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
     }
 
-    /// Returns whether the replica has applied every entry that was committed before this call.
-    /// This is checked by requesting the membership, because the replica responds to that request
-    /// only after a read barrier.
-    pub(crate) fn is_caught_up(&self) -> bool {
+    /// Returns the committed membership, which the replica sends only after a read barrier.
+    pub(crate) fn committed_members(&self) -> Option<Membership> {
         let reply = self.router.call(&Request::Members, after(Duration::MAX));
-        reply.is_ok()
+        read(reply.ok()?).ok()
     }
 
     /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
@@ -129,12 +127,16 @@ mod tests {
             if timeout <= Duration::from_secs(3) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            Ok(Ok::<_, Failure>(Bytes::new()).to_bytes())
+            Ok(Ok::<_, Failure>(Membership::default().to_bytes()).to_bytes())
         }
     }
 
     #[test]
     fn distant_follower_counts_as_caught_up() {
-        assert!(BlockingClient::for_peer(Arc::new(DistantFollower), "a").is_caught_up());
+        assert!(
+            BlockingClient::for_peer(Arc::new(DistantFollower), "a")
+                .committed_members()
+                .is_some()
+        );
     }
 }

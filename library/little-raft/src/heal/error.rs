@@ -17,6 +17,9 @@ pub enum HealError {
     /// The member file is missing, lists no peers or describes another cluster.
     #[error("no other member is known that has the data")]
     Alone,
+    /// The committed membership no longer includes this member.
+    #[error("it was removed from the cluster")]
+    Removed,
     /// The daily limit of repairs has been reached.
     #[error("it was repaired {0} times within a day already; check its disk and memory")]
     TooOften(u32),

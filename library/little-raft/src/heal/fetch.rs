@@ -21,7 +21,7 @@ impl Healing {
         now: Duration,
     ) -> Result<(), HealError> {
         let mut file = self.member_file_for(Some(missing.identity()))?;
-        file.try_each(peers, file.full_others(), |peer, about| {
+        self.try_each(&file, peers, |peer, about| {
             check_source(&about, missing.index_min())?;
             self.make_room(&file, &self.log_dir.join(DAMAGED), peers)?;
             let download = peers.download(peer, &file.identity, missing.index_min());

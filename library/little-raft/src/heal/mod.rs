@@ -1,8 +1,9 @@
 //! Self-healing: a member that has lost data restores it from the other members.
 //!
-//! - An **empty** member requests re-admission from the leader (`core/src/eligibility/readmission.rs`).
-//!   The member file next to its data directory shows that it is not a new member, so it never
-//!   bootstraps a cluster without the others (`heal/member_file.rs`).
+//! - An **empty** member requests re-admission from the leader
+//!   (`core/src/eligibility/readmission.rs`). The member file next to its data directory shows that
+//!   it is not a new member, so it never bootstraps a cluster without the others
+//!   (`heal/member_file.rs`).
 //! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
 //!   is committed, it moves the data aside and starts empty (`heal/repair.rs`).
 //! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
@@ -21,6 +22,7 @@ mod keeper;
 mod member_file;
 mod peers;
 mod repair;
+mod search;
 
 use std::io;
 use std::path::PathBuf;
@@ -55,6 +57,8 @@ pub struct Healing {
     replica: Option<ReplicaId>,
     pub(crate) log_dir: PathBuf,
     state: Vec<PathBuf>,
+    /// The configured addresses of other members.
+    pub(crate) addresses: Vec<String>,
     pub(crate) options: HealingOptions,
     pub(crate) version: String,
     /// Whether the member waits for all initial members even without the outer member file.
@@ -77,6 +81,7 @@ impl Healing {
             dir,
             replica: None,
             state: Vec::new(),
+            addresses: Vec::new(),
             options: HealingOptions::default(),
             version: String::new(),
             waits_for_all: false,

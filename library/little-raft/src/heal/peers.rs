@@ -3,10 +3,10 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use little_raft_core::{Identity, Member, SnapshotMeta};
+use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
 use little_raft_engine::startup_decision::PeerReply;
 
-use super::{HealError, MemberFile};
+use super::HealError;
 use crate::client::BlockingClient;
 use crate::client::request::{Demotion, Failure};
 use crate::transport::Cluster;
@@ -18,8 +18,9 @@ pub trait Peers {
     /// Returns the peer's description of itself.
     fn about(&self, peer: &Member) -> Result<PeerReply, HealError>;
 
-    /// Returns whether the peer has applied all entries that were committed before this call.
-    fn is_caught_up(&self, peer: &Member) -> bool;
+    /// Returns the committed membership, provided that the peer has applied all entries that were
+    /// committed before this call.
+    fn members(&self, peer: &Member) -> Option<Membership>;
 
     /// Requests a demotion through the peer, and succeeds once it is committed.
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError>;
@@ -58,8 +59,8 @@ impl Peers for RemotePeers {
         Ok(self.client(peer).about()?)
     }
 
-    fn is_caught_up(&self, peer: &Member) -> bool {
-        self.client(peer).is_caught_up()
+    fn members(&self, peer: &Member) -> Option<Membership> {
+        self.client(peer).committed_members()
     }
 
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
@@ -78,42 +79,6 @@ impl From<Failure> for HealError {
             Failure::Rejected(text) => Self::Rejected(text),
             other => Self::Waiting(other.to_string()),
         }
-    }
-}
-
-impl MemberFile {
-    /// Returns the description of a peer, provided that it belongs to this member's cluster.
-    pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<PeerReply, HealError> {
-        let about = peers.about(peer)?;
-        let instances = about.instance.zip(self.members.instance);
-        if about.cluster != self.identity.cluster
-            || instances.is_some_and(|(theirs, own)| theirs != own)
-        {
-            return Err(HealError::Waiting("it belongs to another cluster".into()));
-        }
-        Ok(about)
-    }
-
-    /// Calls `attempt` for each of the `candidates` that responds, until it succeeds or fails
-    /// permanently. Otherwise, the error lists the reason for each candidate.
-    pub(super) fn try_each<'a>(
-        &self,
-        peers: &dyn Peers,
-        candidates: impl Iterator<Item = &'a Member>,
-        mut attempt: impl FnMut(&Member, PeerReply) -> Result<(), HealError>,
-    ) -> Result<(), HealError> {
-        let mut reasons = Vec::new();
-        for peer in candidates {
-            let about = self.about(peers, peer);
-            match about.and_then(|about| attempt(peer, about)) {
-                Err(HealError::Waiting(why)) => reasons.push(format!("member {}: {why}", peer.id)),
-                outcome => return outcome,
-            }
-        }
-        if reasons.is_empty() {
-            return Err(HealError::Alone);
-        }
-        Err(HealError::Waiting(reasons.join("; ")))
     }
 }
 

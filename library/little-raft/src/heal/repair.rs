@@ -64,16 +64,21 @@ impl Healing {
         let mut name = format!("{DAMAGED}/{}", now.as_millis());
         let paths: Vec<PathBuf> = match corruption {
             Corruption::State(_) => {
-                find_state(&file, old.base.index, peers)?;
+                self.find_state(&file, old.base.index, peers)?;
                 state.collect()
             }
             Corruption::Log(_) | Corruption::WrongCluster => {
-                demote(&file, old, peers)?;
+                self.demote(&file, old, peers)?;
                 log.collect()
             }
             Corruption::Diverged(_) => {
-                self.check_version(&file, peers)?;
-                demote(&file, old, peers)?;
+                self.check_version(&file, peers).or_else(|error| {
+                    let current = self.with_current_members(&file, peers);
+                    current
+                        .and_then(|it| self.check_version(&it, peers).ok())
+                        .ok_or(error)
+                })?;
+                self.demote(&file, old, peers)?;
                 name = DIFFERING.into();
                 // Move the state first, so that a crash cannot leave it next to an empty log.
                 state
@@ -93,6 +98,36 @@ impl Healing {
         }
         self.record_repair(&mut file, &cause, now, Some(name));
         self.make_room(&file, &to, peers)
+    }
+
+    /// Checks that another member has applied the entry at `index`.
+    fn find_state(
+        &self,
+        file: &MemberFile,
+        index: u64,
+        peers: &dyn Peers,
+    ) -> Result<(), HealError> {
+        self.try_each(file, peers, |_, about| check_source(&about, index))
+    }
+
+    fn demote(
+        &self,
+        file: &MemberFile,
+        old: &CorruptDirectory,
+        peers: &dyn Peers,
+    ) -> Result<(), HealError> {
+        let demotion = Demotion {
+            cluster: file.identity.cluster,
+            id: file.identity.replica,
+            instance: file.members.instance,
+            last: old.last,
+        };
+        self.try_each(file, peers, |peer, about| {
+            if !about.has_leader {
+                return Err(HealError::Waiting("it has no leader".into()));
+            }
+            peers.demote(peer, &demotion)
+        })
     }
 
     /// Returns the member file, unless it describes another member, or the cluster from before a
@@ -186,10 +221,16 @@ impl Healing {
     ) -> Result<(), HealError> {
         let (free, old) = (self.disk.free_bytes(&self.log_dir), self.bytes_in(old_data));
         let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
+        let current = is_too_small.then(|| self.with_current_members(file, peers));
+        let Some(file) = current.flatten() else {
+            return Ok(());
+        };
         let has_witness = file.others().any(|peer| peer.witness);
         let needed = if has_witness { 1 } else { 2 };
-        let has_copy = |peer: &&Member| file.about(peers, peer).is_ok() && peers.is_caught_up(peer);
-        if is_too_small && file.full_others().filter(has_copy).count() >= needed {
+        let has_copy = |peer: &&Member| {
+            file.about(peers, peer).is_ok() && file.committed_members(peers, peer).is_some()
+        };
+        if file.full_others().filter(has_copy).count() >= needed {
             let (id, path) = (file.identity.replica, old_data.display());
             tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");
             self.disk
@@ -210,28 +251,6 @@ impl Healing {
             .map(|name| self.bytes_in(&path.join(name)))
             .sum()
     }
-}
-
-/// Checks that another member has applied the entry at `index`.
-fn find_state(file: &MemberFile, index: u64, peers: &dyn Peers) -> Result<(), HealError> {
-    file.try_each(peers, file.full_others(), |_, about| {
-        check_source(&about, index)
-    })
-}
-
-fn demote(file: &MemberFile, old: &CorruptDirectory, peers: &dyn Peers) -> Result<(), HealError> {
-    let demotion = Demotion {
-        cluster: file.identity.cluster,
-        id: file.identity.replica,
-        instance: file.members.instance,
-        last: old.last,
-    };
-    file.try_each(peers, file.full_others(), |peer, about| {
-        if !about.has_leader {
-            return Err(HealError::Waiting("it has no leader".into()));
-        }
-        peers.demote(peer, &demotion)
-    })
 }
 
 fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> HealError {

@@ -108,8 +108,8 @@ impl Peers for FakePeers {
         self.about.clone().ok_or(HealError::Waiting("down".into()))
     }
 
-    fn is_caught_up(&self, _: &Member) -> bool {
-        true
+    fn members(&self, _: &Member) -> Option<Membership> {
+        Some(membership())
     }
 
     fn demote(&self, _: &Member, _: &Demotion) -> Result<(), HealError> {

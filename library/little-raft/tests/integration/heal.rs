@@ -802,3 +802,62 @@ fn wiped_member_reports_that_it_waits_for_a_leader() {
     cluster.start(3);
     cluster.await_waiting(3, "no leader");
 }
+
+fn remove(through: &Replica<Journal>, id: u64) {
+    until("the removal", || {
+        let removed = outcome(through.change_members(MemberChange::new().remove(id)));
+        let is_gone = through.status().members.iter().all(|it| it.id.0 != id);
+        (removed.is_ok() || is_gone).then_some(())
+    });
+}
+
+#[test]
+fn repair_finds_members_that_joined_while_the_replica_was_down() {
+    let mut cluster = TestCluster::new("heal-replaced");
+    cluster.stop(3);
+    cluster.damage(3);
+    let addresses = members(2);
+    for (id, (_, address)) in [4, 5].into_iter().zip(&addresses) {
+        let builder = cluster
+            .builder(id)
+            .join([&cluster.members[0].1])
+            .address(address);
+        let replica = builder
+            .start(Journal::default)
+            .expect("replica should join");
+        outcome(replica.status_when(|it| it.is_voter)).expect("replica should be promoted");
+        cluster.replicas.push(Some(replica));
+    }
+    for id in [1, 2] {
+        remove(cluster.at(4), id);
+        cluster.stop(id);
+    }
+    let builder = cluster
+        .builder(3)
+        .join([&addresses[0].1])
+        .address(&cluster.members[2].1);
+    cluster.replicas[2] = Some(
+        builder
+            .start(Journal::default)
+            .expect("replica should start"),
+    );
+    cluster.await_healthy(3);
+}
+
+#[test]
+fn waiting_member_stops_if_it_was_removed() {
+    let mut cluster = TestCluster::new("heal-removed");
+    lose_states(&mut cluster, &[3]);
+    [1, 2].into_iter().for_each(|id| cluster.start(id));
+    remove(cluster.at(1), 3);
+    // Neither member may still list the third one, or it could provide a snapshot.
+    cluster.commands(2);
+    [1, 2].into_iter().for_each(|id| cluster.stop(id));
+    cluster.start(3);
+    cluster.await_waiting(3, "member 2");
+    [1, 2].into_iter().for_each(|id| cluster.start(id));
+    assert_eq!(
+        until("the stop", || cluster.at(3).status().stopped),
+        StopReason::Removed
+    );
+}

@@ -6,7 +6,7 @@ use std::io::{self, Cursor, Read};
 
 use little_raft::internals::{Demotion, HealError, PeerReply, Peers};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Identity, Member, SnapshotMeta};
+use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
 use little_raft_engine::SourceRequest;
 
 use super::any_replica::AnyReplica;
@@ -45,6 +45,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
+    /// Returns the membership that a real peer would read after a read barrier.
+    fn committed_members(&self, replica: &AnyReplica<M>) -> Membership {
+        if is_foreign(self.world.disks.as_ref(), replica.raft()) {
+            replica.raft().membership().clone()
+        } else {
+            self.world.checks.members().clone()
+        }
+    }
+
     fn replica(&self, peer: &Member) -> Result<&AnyReplica<M>, HealError> {
         let replica = self.world.reachable(self.id, peer.id.0);
         replica.ok_or_else(|| HealError::Waiting("it is unreachable".into()))
@@ -56,22 +65,17 @@ impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
         Ok(self.replica(peer)?.about())
     }
 
-    fn is_caught_up(&self, peer: &Member) -> bool {
-        let replica = self.replica(peer);
-        replica.is_ok_and(|replica| replica.applied() >= self.world.checks.committed())
+    fn members(&self, peer: &Member) -> Option<Membership> {
+        let replica = self.replica(peer).ok()?;
+        let is_caught_up = replica.applied() >= self.world.checks.committed();
+        is_caught_up.then(|| self.committed_members(replica))
     }
 
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
         if self.is_demoted {
             return Ok(());
         }
-        // A real peer reads the committed membership after a read barrier.
-        let raft = self.replica(peer)?.raft();
-        let members = if is_foreign(self.world.disks.as_ref(), raft) {
-            raft.membership()
-        } else {
-            self.world.checks.members()
-        };
+        let members = &self.committed_members(self.replica(peer)?);
         if !demotion.is_for(members) {
             return Err(HealError::Waiting("it belongs to another cluster".into()));
         }
