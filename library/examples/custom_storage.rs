@@ -234,6 +234,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let open = |name| Database::create(dir.path().join(name)).map(|db| RedbStorage(Arc::new(db)));
     // The conformance suite checks the contract of the trait.
     let checked = open("checked")?;
+    // This check requires the `testing` feature.
     testing::storage(|| checked.clone())?;
     for start in 1..=3 {
         let replica = Replica::builder(1)

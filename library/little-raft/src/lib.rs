@@ -65,6 +65,7 @@
 //! - `net` (default): the built-in TCP transport.
 //! - `tls`: mutual TLS for that transport.
 //! - `recorder`: the flight recorder, which explains elections after the fact.
+//! - `testing`: conformance checks for state machines, storages and transports.
 //!
 //! # Related crates
 //!
@@ -88,6 +89,7 @@ pub mod raw;
 pub mod request;
 pub mod status;
 pub mod storage;
+#[cfg(feature = "testing")]
 pub mod testing;
 
 mod builder;
