@@ -152,9 +152,9 @@ def sql(three):
     # much longer than the idle timeout, which is five seconds.
     lost = libsql.connect(url, auth_token="")
     lost.execute("DELETE FROM t")
-    begun = time.time()
+    started_at = time.time()
     ask_sql(url, "UPDATE t SET b = 'still one'")
-    assert time.time() - begun < 8
+    assert time.time() - started_at < 8
     for port in three.ports():
         assert ask_sql(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
     print("sql: all invalid requests were rejected")

@@ -163,9 +163,9 @@ def write(client, started, elected):
     calls = {}
     started.wait()
     while True:
-        is_last, text, begun = elected.is_set(), f"number {len(calls)}", time.monotonic()
+        is_last, text, started_at = elected.is_set(), f"number {len(calls)}", time.monotonic()
         client.send(text)
-        calls[text] = time.monotonic() - begun
+        calls[text] = time.monotonic() - started_at
         if is_last:
             return calls
         time.sleep(PAUSE_SECONDS)

@@ -123,8 +123,8 @@ fn status(status: &Status) -> Value {
 /// Measures writes from `clients` concurrent clients, each with one write in flight.
 fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: u64) -> Value {
     let before = flushes.load(Relaxed);
-    let begun = Instant::now();
-    let until = begun + Duration::from_millis(millis);
+    let started_at = Instant::now();
+    let until = started_at + Duration::from_millis(millis);
     let mut micros: Vec<f64> = thread::scope(|scope| {
         let clients: Vec<_> = (0..clients)
             .map(|_| scope.spawn(|| write_until(replica, until)))
@@ -134,7 +134,7 @@ fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: 
             .flat_map(|client| client.join().expect("client should not panic"))
             .collect()
     });
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started_at.elapsed().as_secs_f64();
     let flushed = flushes.load(Relaxed) - before;
     micros.sort_by(f64::total_cmp);
     json!({
@@ -148,15 +148,15 @@ fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: 
 fn write_until(replica: &Replica<Counter>, until: Instant) -> Vec<f64> {
     let mut micros = Vec::new();
     loop {
-        let begun = Instant::now();
-        if begun >= until {
+        let started_at = Instant::now();
+        if started_at >= until {
             return micros;
         }
         let written = replica
             .propose(Bytes::from_static(&[7; COMMAND_BYTES]))
             .wait();
         written.expect("write should succeed");
-        micros.push(begun.elapsed().as_secs_f64() * 1e6);
+        micros.push(started_at.elapsed().as_secs_f64() * 1e6);
     }
 }
 
@@ -185,9 +185,9 @@ fn end(background: &AtomicBool) -> Value {
 /// Proposes a command at fixed intervals, without waiting for earlier commands to complete, until
 /// one of them is acknowledged.
 fn probe(replica: &Replica<Counter>) -> Value {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut under_way = Vec::new();
-    let mut next = begun;
+    let mut next = started_at;
     loop {
         if Instant::now() >= next {
             under_way.push(replica.propose(Bytes::from_static(&[1; COMMAND_BYTES])));
@@ -195,7 +195,7 @@ fn probe(replica: &Replica<Counter>) -> Value {
         }
         while let Some(ended) = under_way.iter().position(|pending| pending.is_ready()) {
             if under_way.swap_remove(ended).wait().is_ok() {
-                return json!({ "millis": begun.elapsed().as_secs_f64() * 1e3 });
+                return json!({ "millis": started_at.elapsed().as_secs_f64() * 1e3 });
             }
         }
         thread::sleep(Duration::from_micros(500));

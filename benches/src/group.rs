@@ -161,7 +161,7 @@ impl Group {
     }
 
     fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[MemberStatus]) -> Option<T>) -> T {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             let standings: Vec<MemberStatus> =
                 self.members.iter_mut().map(Member::status).collect();
@@ -169,7 +169,7 @@ impl Group {
                 return found;
             }
             assert!(
-                begun.elapsed() < TIMEOUT,
+                started_at.elapsed() < TIMEOUT,
                 "timed out waiting for {what}: {standings:?}"
             );
             thread::sleep(Duration::from_millis(20));

@@ -100,11 +100,11 @@ impl TestCluster {
         let old = status(&self.clients[leader]).await;
         assert_eq!(old.leader, id(&old), "the leader changed without a fault");
         let successor = id(&status(&survivors[0]).await);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let election = until("a new leader", async || {
             for client in &survivors {
                 if names_successor(&status(client).await, id(&old)) {
-                    return Some(begun.elapsed());
+                    return Some(started_at.elapsed());
                 }
             }
             None
@@ -159,12 +159,15 @@ fn names_successor(status: &StatusResponse, old_leader: u64) -> bool {
 }
 
 async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         if let Some(answer) = ask().await {
             return answer;
         }
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -112,9 +112,9 @@ impl Calls {
     /// Sends one put, and returns whether it was acknowledged. The client's timeout is longer than
     /// the servers' request timeout.
     async fn put(&mut self, client: &Client) -> bool {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let outcome = client.put(&self.key, "value", TIMEOUT).await;
-        self.longest = self.longest.max(begun.elapsed());
+        self.longest = self.longest.max(started_at.elapsed());
         match outcome {
             Outcome::Acknowledged { .. } => self.acknowledged += 1,
             Outcome::Rejected | Outcome::Unsent => self.refused += 1,

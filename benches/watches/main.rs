@@ -66,15 +66,15 @@ async fn main() -> ExitCode {
 /// Measures watch latency. Each write is sent only after all watchers have received the previous
 /// write.
 async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let heard = Arc::new(Semaphore::new(0));
     let mut listening = JoinSet::new();
     for answers in open(side, watchers, |_| ("event/".into(), "event0".into())).await {
-        listening.spawn(listen(answers, writes, begun, Arc::clone(&heard)));
+        listening.spawn(listen(answers, writes, started_at, Arc::clone(&heard)));
     }
     let mut kv = side.kv().await;
     for _ in 0..writes {
-        let sent = begun.elapsed().as_nanos() as u64;
+        let sent = started_at.elapsed().as_nanos() as u64;
         let put = PutRequest {
             key: "event/key".into(),
             value: sent.to_le_bytes().to_vec().into(),
@@ -97,13 +97,13 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
 async fn listen(
     mut answers: Streaming<WatchResponse>,
     count: usize,
-    begun: Instant,
+    started_at: Instant,
     heard: Arc<Semaphore>,
 ) -> Vec<f64> {
     let mut millis = Vec::new();
     while millis.len() < count {
         let answer = answers.message().await.expect("watch should succeed");
-        let now = begun.elapsed().as_nanos() as u64;
+        let now = started_at.elapsed().as_nanos() as u64;
         for event in answer.expect("watch stream should stay open").events {
             let value = event.kv.expect("event should have a key").value;
             let sent =

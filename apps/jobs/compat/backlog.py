@@ -37,11 +37,11 @@ def main(count, size):
             answers = ask_all(clients, [b"delete " + job + b"\r\n" for job in some])
             assert answers == [[b"DELETED"]] * CLIENTS
         print(f"after deleting all jobs: {used(three)}", flush=True)
-        begun = time.time()
+        started_at = time.time()
         while max(map(max, used(three))) > LITTLE:
-            assert time.time() < begun + 120, f"usage is still {used(three)}"
+            assert time.time() < started_at + 120, f"usage is still {used(three)}"
             time.sleep(1)
-        print(f"{time.time() - begun:.0f} seconds later: {used(three)}")
+        print(f"{time.time() - started_at:.0f} seconds later: {used(three)}")
 
 
 main(*map(int, sys.argv[1:]))

@@ -63,12 +63,12 @@ def main():
         print(f"{sum(waiting):,} of {WORKERS:,} workers are waiting for a job, the rest are in the listen backlog", flush=True)
         assert waiting[2] < FILES
 
-        begun = time.time()
+        started_at = time.time()
         for _ in range(WORKERS // PRODUCERS):
             answers = ask_all(producers, b"put 0 0 60 4\r\nwork\r\n")
             assert all(word == b"INSERTED" for word, _ in answers)
         work_off(workers)
-        print(f"all workers received a job within {time.time() - begun:.1f} s of the first put")
+        print(f"all workers received a job within {time.time() - started_at:.1f} s of the first put")
         assert three.said().count(WARNING) == 1, three.said()
 
 

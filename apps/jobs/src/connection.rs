@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::{Io, LogThrottle, shutdown};
+use apps_common::{Io, LogThrottle, shutdown};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -40,7 +40,7 @@ struct Connection {
 }
 
 /// Serves a client until it disconnects, then releases its reserved jobs.
-pub async fn serve(service: Arc<Service>, accepted: apps_group::Connection) {
+pub async fn serve(service: Arc<Service>, accepted: apps_common::Connection) {
     #[cfg(target_os = "linux")]
     accepted.set_send_timeout(TCP_USER_TIMEOUT);
     let (input, output) = tokio::io::split(accepted.stream);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use apps_group::{DiskSpace, Recoverable, Restorable, unix_nanos};
+use apps_common::{DiskSpace, Recoverable, Restorable, unix_nanos};
 use bytes::Bytes;
 use little_raft::raw::{LeaderQuery, Position};
 use little_raft::{Context, StateMachine};

@@ -21,7 +21,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{
+use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
     SkipOptions, bind,
 };
@@ -70,7 +70,7 @@ struct ServeOptions {
 }
 
 fn main() -> ExitCode {
-    apps_group::end(match apps_group::parse() {
+    apps_common::end(match apps_common::parse() {
         Options::Demo(options) => options.run("jobs", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
@@ -89,7 +89,7 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         None => None,
     };
     let service = Service::start(&options.replica, options.max_job_size)?;
-    apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
     if let Some(port) = metrics_port {
         tokio::spawn(metrics::serve(port, Arc::clone(&service)));
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_group::{Acceptor, Port, Scrape, serve_http};
+use apps_common::{Acceptor, Port, Scrape, serve_http};
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use apps_group::{
+use apps_common::{
     ArchiveHandle, DiskFull, DiskSpace, Metrics, ReplicaOptions, Restorable, propose_options,
     unix_nanos,
 };
@@ -42,7 +42,7 @@ pub struct Service {
     /// The maximum job size in bytes.
     pub job_bytes_max: usize,
     /// The start time of this process.
-    pub begun: Instant,
+    pub started_at: Instant,
 }
 
 /// The reason why a valid request failed.
@@ -103,7 +103,7 @@ impl Service {
             clients: Clients::new(first),
             requests: Mutex::default(),
             job_bytes_max,
-            begun: Instant::now(),
+            started_at: Instant::now(),
         });
         tokio::spawn(WaitQueue::serve(Arc::clone(&service)));
         tokio::spawn(disk::reclaim_space(Arc::clone(&service), local.peak_bytes));
@@ -126,7 +126,7 @@ impl Service {
     /// # Errors
     /// Returns an error if the proposal fails or its outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
-        Ok(apps_group::propose(&self.replica, command, propose_options()).await?)
+        Ok(apps_common::propose(&self.replica, command, propose_options()).await?)
     }
 
     /// Performs a linearizable read of the jobs.

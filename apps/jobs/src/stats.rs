@@ -263,7 +263,7 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
         "version",
         concat!("\"little-raft ", env!("CARGO_PKG_VERSION"), "\""),
     );
-    page.add("uptime", service.begun.elapsed().as_secs());
+    page.add("uptime", service.started_at.elapsed().as_secs());
     let status = service.replica.status();
     page.add("id", status.id);
     page.add(

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io::{self, IsTerminal, stdout};
 use std::time::Duration;
 
-use apps_group::Connector;
+use apps_common::Connector;
 use axum::http::HeaderValue;
 use axum::http::header::AUTHORIZATION;
 use chrono::{DateTime, SecondsFormat};

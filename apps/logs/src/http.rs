@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use apps_group::{ArchiveHandle, Metrics};
+use apps_common::{ArchiveHandle, Metrics};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};

@@ -223,7 +223,7 @@ fn select_stops_when_the_client_disconnects() {
 #[tokio::test]
 async fn read_detects_a_disconnected_client() {
     let client = Client::new();
-    let ((begin, begun), (end, ended)) = (oneshot::channel(), oneshot::channel());
+    let ((begin, started), (end, ended)) = (oneshot::channel(), oneshot::channel());
     let (leave, left) = mpsc::channel();
     let inspect = move |_: &Logs, is_canceled: IsCanceled<'_>| {
         begin.send(is_canceled()).unwrap();
@@ -233,7 +233,7 @@ async fn read_detects_a_disconnected_client() {
     };
     tokio::select! {
         read = client.service.read(Tenants::default(), inspect) => panic!("read finished too early: {read:?}"),
-        is_canceled = begun => assert_eq!(is_canceled, Ok(false)),
+        is_canceled = started => assert_eq!(is_canceled, Ok(false)),
     }
     leave.send(()).unwrap();
     assert_eq!(ended.await, Ok(true));

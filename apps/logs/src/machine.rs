@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use apps_group::{DiskSpace, unix_nanos};
+use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::raw::{

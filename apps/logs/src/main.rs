@@ -48,7 +48,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use apps_group::{
+use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, Connector, DemoOptions, Metrics, Port, ReplicaOptions,
     RestoreOptions, SkipOptions, WebOptions, bind,
 };
@@ -142,7 +142,7 @@ enum Options {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    apps_group::end(run(apps_group::parse()).await)
+    apps_common::end(run(apps_common::parse()).await)
 }
 
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {
@@ -196,7 +196,7 @@ async fn serve(
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
     let service = Service::start(options, keep)?;
-    apps_group::exit_with_replica(&service.replica, &service.archiving, options)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving, options)?;
     let has_auth = users.is_some();
     let server = Server {
         is_relp_local: has_auth,

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::{Acceptor, HTTP_TIMEOUT, Io, LogThrottle, Port, serve_http, shutdown};
+use apps_common::{Acceptor, HTTP_TIMEOUT, Io, LogThrottle, Port, serve_http, shutdown};
 use axum::Router;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use apps_group::shutdown;
+use apps_common::shutdown;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
 };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use apps_group::{
+use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, Recoverable, ReplicaOptions, Restorable, Started,
     propose_options, unix_nanos,
 };
@@ -97,7 +97,7 @@ impl Service {
                 // Startup needs disk space to restore a snapshot that was received before the
                 // restart.
                 Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {
-                    apps_group::log!("startup is waiting for disk space: {error}");
+                    apps_common::log!("startup is waiting for disk space: {error}");
                     thread::sleep(FULL_DISK_INTERVAL);
                 }
                 started => break started?,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_group::{NotReady, Scrape, probe_readiness};
+use apps_common::{NotReady, Scrape, probe_readiness};
 use axum::Json;
 use axum::extract::State;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
-use apps_group::REQUEST_TIMEOUT;
+use apps_common::REQUEST_TIMEOUT;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::http::HeaderMap;

@@ -42,10 +42,10 @@ class Clients:
                 port = random.choice(self.ports)
                 self.calls[port] += 1
             try:
-                begun, connection = time.monotonic(), Connection(port)
+                started_at, connection = time.monotonic(), Connection(port)
                 work(connection, random.choice(NAMES))
                 connection.http.close()
-                self.longest = max(self.longest, time.monotonic() - begun)
+                self.longest = max(self.longest, time.monotonic() - started_at)
             finally:
                 with self.changed:
                     self.calls[port] -= 1

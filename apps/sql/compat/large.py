@@ -32,9 +32,9 @@ def make(path):
 def write(times, is_over):
     """Writes in a loop and records each latency. A write may be retried after a leader change."""
     while not is_over.is_set():
-        begun = time.monotonic()
+        started_at = time.monotonic()
         ask(f"http://127.0.0.1:{PORT + 1}", "UPDATE counters SET value = value + 1")
-        times.append(time.monotonic() - begun)
+        times.append(time.monotonic() - started_at)
 
 
 def await_copy(replica):
@@ -47,9 +47,9 @@ def measure(what, work):
     times, is_over = [], threading.Event()
     writer = threading.Thread(target=write, args=[times, is_over])
     writer.start()
-    begun = time.monotonic()
+    started_at = time.monotonic()
     work()
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - started_at
     is_over.set()
     writer.join()
     times.sort()
@@ -62,9 +62,9 @@ def main():
         make(file)
         replicas = [serve("sql", PORT, directory, replica, [1, 2, 3]) for replica in [1, 2, 3]]
         time.sleep(2)
-        begun = time.monotonic()
+        started_at = time.monotonic()
         subprocess.run(["curl", "-sS", "--fail-with-body", "-T", file, f"http://127.0.0.1:{PORT + 1}/file"], check=True)
-        print(f"uploaded {MEGABYTES} MB in {time.monotonic() - begun:.1f} s", flush=True)
+        print(f"uploaded {MEGABYTES} MB in {time.monotonic() - started_at:.1f} s", flush=True)
         measure("baseline", lambda: time.sleep(10))
         measure("during a fork", lambda: (Connection(PORT + 1).manage("default/fork/copy"), [await_copy(replica) for replica in [1, 2, 3]]))
         measure("while a new replica catches up", lambda: replicas.append(replace("sql", PORT, directory, 3, 4)))

@@ -47,9 +47,9 @@ def create(port):
         connection.manage(f"{name}/create")
         connection.execute(name, "BEGIN", *SCHEMA, f"INSERT INTO owner VALUES ('{name}')", "COMMIT")
 
-    begun = time.monotonic()
+    started_at = time.monotonic()
     for_all(port, one)
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - started_at
     report(f"created {COUNT} databases with their tables in {seconds:.0f} s", seconds < 600)
 
 
@@ -70,9 +70,9 @@ def open_idle(port):
     connection, times = Connection(port), ([], [])
     for name in NAMES[-1500:] * 2:
         for part in times:
-            begun = time.perf_counter()
+            started_at = time.perf_counter()
             connection.execute(name, "SELECT name FROM owner")
-            part.append(1000 * (time.perf_counter() - begun))
+            part.append(1000 * (time.perf_counter() - started_at))
     closed, opened = (sorted(part[len(part) // 2 :])[len(part) // 4] for part in times)
     print(f"read latency: {closed:.2f} ms for a closed database, {opened:.2f} ms for an open one")
 
@@ -96,12 +96,12 @@ def restart(directory, replicas):
         process.kill()
     for process in replicas.values():
         process.wait()
-    begun = time.monotonic()
+    started_at = time.monotonic()
     replicas.update({replica: serve("sql", PORT, directory, replica, [1, 2, 3]) for replica in replicas})
     for replica in replicas:
         until(lambda: Connection(PORT + replica).execute(NAMES[COUNT // 2], "INSERT INTO events (value) VALUES (0)"))
         until(lambda: Connection(PORT + replica).send("GET", f"/dev/{NAMES[0]}/file"))
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - started_at
     report(f"all three replicas were killed and recovered within {seconds:.1f} s", seconds < 5)
 
 
@@ -129,10 +129,10 @@ def return_after_long(directory, replicas, leader):
 
 
 def add_member(directory, replicas):
-    begun = time.monotonic()
+    started_at = time.monotonic()
     replicas[4] = replace("sql", PORT, directory, 3, 4)
     Connection(PORT + 4).send("GET", "/file")
-    seconds = time.monotonic() - begun
+    seconds = time.monotonic() - started_at
     theirs = for_all(PORT + 1, lambda connection, name: hash(connection.send("GET", f"/dev/{name}/file")), 4)
     # Stop the other replicas, so that the new replica cannot fetch missing files from them.
     for replica in [1, 2, 3]:

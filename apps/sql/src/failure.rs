@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use apps_group::DiskFull;
+use apps_common::DiskFull;
 use little_raft::error::ProposeError;
 use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;

@@ -1,12 +1,12 @@
 //! Replicated SQLite for libSQL clients.
 
 #[cfg(test)]
-#[path = "../../group/tests/common/address.rs"]
+#[path = "../../common/tests/common/address.rs"]
 mod address;
 mod failure;
 mod files;
 mod http;
-mod past;
+mod point_in_time;
 mod service;
 mod state;
 mod statements;
@@ -15,7 +15,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use apps_group::{
+use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
     SkipOptions, WebOptions, bind,
 };
@@ -23,7 +23,7 @@ use clap::Parser;
 use tokio::runtime;
 
 use crate::http::{Api, ApiOptions, connections};
-use crate::past::ExportOptions;
+use crate::point_in_time::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
 use crate::statements::streams::WRITE_IDLE_TIMEOUT;
@@ -85,7 +85,7 @@ struct ServeOptions {
 }
 
 fn main() -> ExitCode {
-    apps_group::end(match apps_group::parse() {
+    apps_common::end(match apps_common::parse() {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
@@ -121,7 +121,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // because the limit determines how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
-    apps_group::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
     let (has_auth, domain) = (token.is_some(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(

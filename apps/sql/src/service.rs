@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use apps_group::{
+use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, ReplicaOptions, Restorable, StatusChanges, propose_options,
 };
 use little_raft::Replica;
@@ -254,7 +254,7 @@ impl Service {
 
     fn propose(&self, command: Command, term: Option<u64>) -> Result<Outcome, ProposeError> {
         let options = term.map_or(propose_options(), |term| propose_options().in_term(term));
-        let proposed = apps_group::propose(&self.replica, command, options);
+        let proposed = apps_common::propose(&self.replica, command, options);
         self.runtime.block_on(proposed)
     }
 }

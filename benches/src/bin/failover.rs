@@ -125,16 +125,16 @@ fn no_faults(group: &mut Group, report: &mut Report, options: &Options) {
     let leader = group.leader();
     let before = group.at(leader).status();
     group.at(leader).begin_load(options.or("--clients", 64));
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let time = Duration::from_secs_f64(minutes * 60.0);
-    while begun.elapsed() < time {
+    while started_at.elapsed() < time {
         thread::sleep(Duration::from_secs(1).min(time));
     }
     let terms = group.ids().map(|id| group.at(id).status().term);
     let elections = terms.max().expect("cluster should have members") - before.term;
     let writes = group.at(leader).status().committed - before.committed;
     group.at(leader).end_load();
-    let rate = writes as f64 / begun.elapsed().as_secs_f64();
+    let rate = writes as f64 / started_at.elapsed().as_secs_f64();
     report.figure("rate meanwhile", "writes/s", Spread::of(&[rate]));
     report.figure("for", "minutes", Spread::of(&[minutes]));
     let found = Spread::of(&[elections as f64]);

@@ -87,9 +87,9 @@ impl TimelineId {
         format!("{self}/parts")
     }
 
-    /// Returns the directory for the parts of the snapshot whose upload started at `begun`.
-    pub(crate) fn parts_of(self, begun: u64) -> String {
-        format!("{}/{}", self.parts(), calendar(begun).format(TIME))
+    /// Returns the directory for the parts of the snapshot whose upload started at `started_at`.
+    pub(crate) fn parts_of(self, started_at: u64) -> String {
+        format!("{}/{}", self.parts(), calendar(started_at).format(TIME))
     }
 }
 

@@ -22,16 +22,16 @@ pub(crate) struct Manifest {
     pub first: SegmentName,
     /// The time at which the upload started. The directory that contains the parts is named after
     /// this time.
-    pub begun: u64,
+    pub started_at: u64,
     /// The number of parts.
     pub parts: u64,
 }
 
-codec_struct! { Manifest { position, first, begun, parts } }
+codec_struct! { Manifest { position, first, started_at, parts } }
 
 impl Manifest {
     pub fn part_names(self, timeline: TimelineId) -> impl Iterator<Item = String> {
-        let dir = timeline.parts_of(self.begun);
+        let dir = timeline.parts_of(self.started_at);
         (1..=self.parts).map(move |number| part_name(&dir, number))
     }
 }
@@ -49,8 +49,8 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    pub fn new(bucket: Bucket, timeline: TimelineId, begun: u64) -> Self {
-        let dir = timeline.parts_of(begun);
+    pub fn new(bucket: Bucket, timeline: TimelineId, started_at: u64) -> Self {
+        let dir = timeline.parts_of(started_at);
         Self {
             bucket,
             dir,

@@ -50,8 +50,10 @@ codec_struct! {
 /// the index `last`, inclusive. `terms` lists the first position of each term after the snapshot,
 /// in order.
 pub fn term_at(base: Position, terms: &[Position], last: u64, index: u64) -> Option<u64> {
-    let begun = terms.partition_point(|first| first.index <= index);
-    let term = begun.checked_sub(1).map_or(base.term, |at| terms[at].term);
+    let started = terms.partition_point(|first| first.index <= index);
+    let term = started
+        .checked_sub(1)
+        .map_or(base.term, |at| terms[at].term);
     (base.index..=last).contains(&index).then_some(term)
 }
 

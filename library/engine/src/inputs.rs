@@ -9,7 +9,7 @@ use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;
 use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
-use crate::pending::Answer;
+use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::reads::ReadTask;
@@ -25,7 +25,7 @@ pub enum EngineInput<M: RawStateMachine> {
     /// A linearizable read.
     Read(Box<dyn ReadTask<M>>),
     /// A query for the leader's state machine.
-    Query(Bytes, Answer<Bytes, ReadError>),
+    Query(Bytes, Responder<Bytes, ReadError>),
     /// A read that runs once the given index is applied.
     ReadAtLeast(u64, Box<dyn ReadTask<M>>),
     /// A membership change.
@@ -68,5 +68,5 @@ pub struct TransferRequest {
     /// The target, or `None` for the voter with the most up-to-date log.
     pub to: Option<ReplicaId>,
     /// Receives the id of the new leader.
-    pub answer: Answer<ReplicaId, TransferError>,
+    pub answer: Responder<ReplicaId, TransferError>,
 }

@@ -37,10 +37,10 @@ mod engine;
 mod flight_recorder;
 mod inputs;
 mod joining;
-mod lateness;
 mod log_writer;
 mod machine;
 mod outputs;
+mod pause_detector;
 mod requests;
 mod scrubber;
 mod snapshots;
@@ -60,7 +60,6 @@ pub use engine::Engine;
 pub use flight_recorder::{Frame, RecordedRaft, RecordingChunk, sum};
 pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
-pub use lateness::{Lateness, step_all};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
     Applied, Applier, ApplierConfig, ApplyOutcome, ApplyTrace, ApplyWork, Batch, Export, Job,
@@ -74,6 +73,7 @@ pub use machine::skips::Agreement;
 pub use machine::skips::SkipCommand;
 pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
+pub use pause_detector::{PauseDetector, step_all};
 pub use requests::changes::ChangeRequest;
 pub use requests::completions::Completions;
 pub use requests::outcome::{Outcome, ProposalResult, Waiter};
@@ -90,7 +90,7 @@ pub use startup::reconcile::newest_membership;
 pub use startup::start::{ReplicaParts, StartingReplica};
 pub use state_machine::StateMachine;
 
-pub use crate::pending::{Abandoned, Answer, Wait};
+pub use crate::pending::{Abandoned, Responder, Wait};
 
 /// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are
 /// released and the engine can measure the apply rate.

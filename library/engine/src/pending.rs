@@ -50,12 +50,12 @@ impl<T, E> Pending<T, E> {
     /// # Errors
     /// Returns `self` after the timeout. The operation continues, and can be awaited again.
     pub fn wait_timeout(self, timeout: Duration) -> Result<Result<T, E>, Self> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
                 return Ok(outcome);
             }
-            let left = timeout.saturating_sub(begun.elapsed());
+            let left = timeout.saturating_sub(started_at.elapsed());
             if left.is_zero() {
                 return Err(self);
             }
@@ -142,13 +142,13 @@ pub trait Abandoned {
 
 /// The sending half of a [`Pending`].
 ///
-/// Each `Pending` receives exactly one result. Sending a result consumes the `Answer`, and dropping
-/// the `Answer` sends [`Abandoned::abandoned`].
-pub struct Answer<T, E: Abandoned> {
+/// Each `Pending` receives exactly one result. Sending a result consumes the `Responder`, and
+/// dropping it sends [`Abandoned::abandoned`].
+pub struct Responder<T, E: Abandoned> {
     slot: Option<Arc<Slot<Result<T, E>>>>,
 }
 
-impl<T, E: Abandoned> Answer<T, E> {
+impl<T, E: Abandoned> Responder<T, E> {
     /// Creates both halves.
     pub fn new() -> (Self, Pending<T, E>) {
         let slot = Arc::new(Slot::new());
@@ -174,7 +174,7 @@ impl<T, E: Abandoned> Answer<T, E> {
     }
 }
 
-/// The engine's view of an [`Answer`], independent of its result type.
+/// The engine's view of a [`Responder`], independent of its result type.
 pub trait Wait<E> {
     /// Returns a handle that can time out the operation.
     fn expirable(&self) -> Arc<dyn Expirable>;
@@ -184,7 +184,7 @@ pub trait Wait<E> {
     fn is_over(&self) -> bool;
 }
 
-impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Answer<T, E> {
+impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Responder<T, E> {
     fn expirable(&self) -> Arc<dyn Expirable> {
         self.slot().clone()
     }
@@ -224,7 +224,7 @@ impl<T: Send, E: Abandoned + Send> Expirable for Slot<Result<T, E>> {
     }
 }
 
-impl<T, E: Abandoned> Drop for Answer<T, E> {
+impl<T, E: Abandoned> Drop for Responder<T, E> {
     fn drop(&mut self) {
         if let Some(slot) = self.slot.take() {
             slot.end(Err(E::abandoned()));
@@ -232,9 +232,9 @@ impl<T, E: Abandoned> Drop for Answer<T, E> {
     }
 }
 
-impl<T, E: Abandoned> fmt::Debug for Answer<T, E> {
+impl<T, E: Abandoned> fmt::Debug for Responder<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Answer")
+        f.write_str("Responder")
     }
 }
 
@@ -335,14 +335,14 @@ mod tests {
 
     #[test]
     fn dropped_answer_resolves_its_pending() {
-        let (answer, pending) = Answer::<u8, Gone>::new();
+        let (answer, pending) = Responder::<u8, Gone>::new();
         drop(answer);
         assert_eq!(pending.wait(), Err(Gone));
     }
 
     #[test]
     fn first_of_timeout_and_answer_wins() {
-        let (answer, pending) = Answer::<u8, Gone>::new();
+        let (answer, pending) = Responder::<u8, Gone>::new();
         let limit = answer.expirable();
         let waiting = thread::spawn(move || pending.wait());
         limit.expire().into_iter().for_each(Wakeup::wake);
@@ -350,7 +350,7 @@ mod tests {
         assert_eq!(waiting.join().expect("thread should not panic"), Err(Gone));
         assert!(limit.is_over());
         answer.send(Ok(7));
-        let (answer, pending) = Answer::<u8, Gone>::new();
+        let (answer, pending) = Responder::<u8, Gone>::new();
         let limit = answer.expirable();
         answer.send(Ok(7));
         limit.expire().into_iter().for_each(Wakeup::wake);
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn wait_timeout_returns_the_pending() {
-        let (answer, pending) = Answer::<u8, Gone>::new();
+        let (answer, pending) = Responder::<u8, Gone>::new();
         let pending = pending
             .wait_timeout(Duration::from_millis(1))
             .expect_err("wait should time out");
@@ -388,7 +388,7 @@ mod tests {
             saw,
         });
         let waker = Waker::from(probe.clone());
-        let (answer, mut pending) = Answer::<u8, Gone>::new();
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
         *probe.pending.lock().expect("mutex should not be poisoned") = Some(pending);
@@ -405,7 +405,7 @@ mod tests {
                 panic!("executor has shut down");
             }
         }
-        let (answer, mut pending) = Answer::<u8, Gone>::new();
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
         let waker = Waker::from(Arc::new(Panics));
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
@@ -425,7 +425,7 @@ mod tests {
         let count = Arc::new(Count::default());
         let waker = Waker::from(count.clone());
         let mut context = Context::from_waker(&waker);
-        let (answer, mut pending) = Answer::<u8, Gone>::new();
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
         assert!(Pin::new(&mut pending).poll(&mut context).is_pending());
         answer.send(Ok(1));
         assert_eq!(count.0.load(Ordering::SeqCst), 1);

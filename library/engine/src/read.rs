@@ -4,14 +4,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::ReadTask;
 use crate::error::ReadError;
-use crate::pending::{Answer, Wait};
+use crate::pending::{Responder, Wait};
 
 /// A read that runs a closure on the state machine.
 pub struct ClosureRead<F, T> {
     /// Receives the state machine and its applied index.
     pub read_fn: F,
     /// Receives the result.
-    pub answer: Answer<T, ReadError>,
+    pub answer: Responder<T, ReadError>,
 }
 
 impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for ClosureRead<F, T> {

@@ -16,7 +16,7 @@ pub use crate::builtin::WalStorage;
 pub use crate::client::request::{Demotion, Report};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
-pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileKeeper};
+pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileWriter};
 pub use crate::heal::{Peers, RemotePeers};
 pub use crate::partition::Partition;
 pub use crate::platform::drop_from_page_cache;
@@ -24,4 +24,4 @@ pub use crate::random::random;
 #[cfg(feature = "recorder")]
 pub use crate::recorder::read as read_record;
 pub use crate::runtime::staging::staged;
-pub use crate::skip::{PoisonEntries, SkipFacts, SkipNote, SkipNotes, SkipStep};
+pub use crate::skip::{PoisonEntries, SkipFacts, SkipMarker, SkipMarkers, SkipStep};

@@ -179,8 +179,8 @@ impl MemberChange {
 
     /// Returns the membership change for a join request. The change completes as soon as it is
     /// committed, because the new replica cannot catch up before it has started.
-    pub(crate) fn to_join(newcomer: Member) -> Self {
-        let change = Self::new().with(Change::Add(newcomer));
+    pub(crate) fn to_join(joiner: Member) -> Self {
+        let change = Self::new().with(Change::Add(joiner));
         change
             .within(little_raft_engine::JOIN_TIMEOUT)
             .once_committed()

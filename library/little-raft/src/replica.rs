@@ -12,7 +12,7 @@ use crate::members::MemberChange;
 use crate::runtime::Runtime;
 use crate::shared_status::Status;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
-use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
 use little_raft_engine::read::ClosureRead;
@@ -81,7 +81,7 @@ impl<M: RawStateMachine> Replica<M> {
         command: &M::Command,
         options: ProposeOptions,
     ) -> Pending<M::Response, ProposeError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.submit(command, options, Waiter::Response(answer), None);
         pending
     }
@@ -111,7 +111,7 @@ impl<M: RawStateMachine> Replica<M> {
         command: M::Command,
         options: ProposeOptions,
     ) -> Pending<Committed<M::Response>, ProposeError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.submit(&command, options, Waiter::Committed(answer), None);
         pending
     }
@@ -123,7 +123,7 @@ impl<M: RawStateMachine> Replica<M> {
         command: M::Command,
     ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
         let stopwatch = Stopwatch::start(crate::clock::monotonic());
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let waiter = Waiter::Response(answer);
         self.submit(
             &command,
@@ -180,7 +180,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
     /// another session. Unused sessions are eventually evicted.
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let waiter = Waiter::Session(answer);
         if M::RESPONSE_ENCODING.is_none() {
             waiter.fail(ProposeError::NoSessions);
@@ -216,7 +216,7 @@ impl<M: RawStateMachine> Replica<M> {
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let read_fn = |machine: &M, _| f(machine);
         let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().input(EngineInput::Read(task));
@@ -246,7 +246,7 @@ impl<M: RawStateMachine> Replica<M> {
         index: u64,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T, ReadError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let read_fn = |machine: &M, _| f(machine);
         let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().input(EngineInput::ReadAtLeast(index, task));
@@ -273,7 +273,7 @@ impl<M: RawStateMachine> Replica<M> {
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<Stale<T>, ReadError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let out_of_contact = self.runtime().status.out_of_contact();
         let read_fn = move |machine: &M, applied| Stale {
             value: f(machine),
@@ -321,7 +321,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// # Errors
     /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
     pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let query = query.into();
         let (bytes, bytes_max) = (query.len(), QUERY_BYTES_MAX);
         if bytes > bytes_max {
@@ -355,7 +355,7 @@ impl<M: RawStateMachine> Replica<M> {
     where
         M: RawStateMachine<Kind = InMemory>,
     {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.runtime().take_snapshot(answer);
         pending
     }
@@ -449,7 +449,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if this replica is not the leader, if the target is not eligible, or if no
     /// other replica has become the leader after two election timeouts.
     pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         match self.status().check_transfer(to) {
             Ok(()) => {
                 let request = TransferRequest { to, answer };
@@ -482,7 +482,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if the change is invalid or times out. Each variant of [`MembersError`]
     /// documents whether the membership may have changed.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         if let Err(error) = change.check(self.handle.has_hosts) {
             answer.send(Err(error));
             return pending;

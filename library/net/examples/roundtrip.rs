@@ -92,7 +92,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             cluster: 1,
             replica,
             directory_id: 1,
-            boot: 1,
+            incarnation: 1,
         };
         let tcp = listener.start(hello, peers.clone(), player.clone())?;
         let _ = player.tcp.set(tcp);

@@ -1,4 +1,4 @@
-//! The thread that accepts connections. A connection remains an [`Arrival`] until its first message
+//! The thread that accepts connections. A connection remains an [`PendingConnection`] until its first message
 //! has been received, and then gets its own thread.
 
 use std::io::{self, ErrorKind};
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use rustix::event::PollFlags;
 use rustix::fd::AsFd;
 
-use crate::arrivals::{ARRIVALS_MAX, Arrival, Arrivals};
 use crate::handshakes::Handshakes;
+use crate::pending_connections::{ARRIVALS_MAX, PendingConnection, PendingConnections};
 use crate::reader;
 use crate::shared::{Shared, lock};
 
@@ -27,7 +27,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 struct Acceptor<'a> {
     listeners: &'a [TcpListener],
     shared: &'a Arc<Shared>,
-    arrivals: Arrivals,
+    pending_connections: PendingConnections,
     handshakes: Handshakes,
     /// The sequence number of the last connection that was given a thread.
     number: u64,
@@ -38,7 +38,7 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
     let mut acceptor = Acceptor {
         listeners,
         shared,
-        arrivals: Arrivals::default(),
+        pending_connections: PendingConnections::default(),
         handshakes: Handshakes::default(),
         number: 0,
     };
@@ -67,7 +67,7 @@ impl Acceptor<'_> {
                     accepted => accepted?,
                 };
                 if stream.set_nonblocking(true).is_ok() {
-                    self.arrivals.add(stream, from, self.shared);
+                    self.pending_connections.add(stream, from, self.shared);
                 }
             }
         }
@@ -76,22 +76,22 @@ impl Acceptor<'_> {
 
     /// Waits for a new connection or incoming data, and reads the data.
     fn read(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        let deadline = self.arrivals.deadline();
+        let deadline = self.pending_connections.deadline();
         let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let timeout = timeout.into_iter().chain(left).min();
-        let arrivals = self.arrivals.awaited().map(AsFd::as_fd);
-        let sockets = arrivals.chain(self.listeners.iter().map(AsFd::as_fd));
+        let pending_connections = self.pending_connections.awaited().map(AsFd::as_fd);
+        let sockets = pending_connections.chain(self.listeners.iter().map(AsFd::as_fd));
         let sockets = sockets.map(|socket| (socket, PollFlags::IN));
         let ready = self.shared.acceptor.wait_each(sockets, timeout)?;
         let ready = ready.iter().map(|flags| !flags.is_empty());
-        self.arrivals.read(ready, self.shared);
+        self.pending_connections.read(ready, self.shared);
         Ok(())
     }
 
     /// Spawns a thread for the next connection if a handshake slot is available. Returns the delay
     /// until this method should be called again.
     fn start_next(&mut self) -> Option<Duration> {
-        if !self.arrivals.has_next() {
+        if !self.pending_connections.has_next() {
             return None;
         }
         if !self
@@ -100,16 +100,16 @@ impl Acceptor<'_> {
         {
             return Some(CROWDED_PAUSE);
         }
-        let arrival = self.arrivals.take_next()?;
+        let pending = self.pending_connections.take_next()?;
         // An error closes the connection, and the dialer retries.
-        let _ = self.start(arrival);
+        let _ = self.start(pending);
         Some(Duration::ZERO)
     }
 
-    fn start(&mut self, arrival: Arrival) -> io::Result<()> {
+    fn start(&mut self, pending: PendingConnection) -> io::Result<()> {
         self.number += 1;
-        let (number, shared, deadline) = (self.number, self.shared, arrival.deadline);
-        let handshake = self.handshakes.begin(arrival, &shared.options)?;
+        let (number, shared, deadline) = (self.number, self.shared, pending.deadline);
+        let handshake = self.handshakes.begin(pending, &shared.options)?;
         shared.inbound.begin(number, Arc::clone(&handshake.stream));
         let spawned = thread::Builder::new()
             .name("little-raft-read".into())

@@ -17,14 +17,14 @@ pub struct Report {
     /// The replica ID.
     pub replica: ReplicaId,
     /// The replica's incarnation number. The report with the higher number takes precedence.
-    pub boot: u64,
+    pub incarnation: u64,
     /// The address, as `host:port`.
     pub address: String,
 }
 
 /// The result of dialing an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answered<T> {
+pub enum DialOutcome<T> {
     /// The expected replica responded.
     Wanted(T),
     /// A different replica of the cluster responded.
@@ -69,9 +69,9 @@ impl Addresses {
 
     /// Stores a report unless one from a later incarnation exists. Returns whether the reported
     /// address changed.
-    pub fn hear(&mut self, report: Report) -> bool {
+    pub fn record_address(&mut self, report: Report) -> bool {
         let known = self.known.entry(report.replica).or_default();
-        let is_outdated = |before: &Report| before.boot > report.boot;
+        let is_outdated = |before: &Report| before.incarnation > report.incarnation;
         if report.address.is_empty() || known.reported.as_ref().is_some_and(is_outdated) {
             return false;
         }
@@ -100,7 +100,7 @@ impl Addresses {
     pub fn find<T>(
         &self,
         id: ReplicaId,
-        mut dial: impl FnMut(&str) -> Answered<T>,
+        mut dial: impl FnMut(&str) -> DialOutcome<T>,
     ) -> Option<(T, String)> {
         let own = self.of(id);
         match first_of(&own, &mut dial) {
@@ -145,14 +145,14 @@ struct Missed {
 /// Dials the addresses in order until the expected replica responds.
 fn first_of<T>(
     addresses: &[&str],
-    dial: &mut impl FnMut(&str) -> Answered<T>,
+    dial: &mut impl FnMut(&str) -> DialOutcome<T>,
 ) -> Result<(T, String), Missed> {
     let mut is_taken = false;
     for address in addresses {
         match dial(address) {
-            Answered::Wanted(found) => return Ok((found, (*address).to_owned())),
-            Answered::Another => is_taken = true,
-            Answered::Nobody => {}
+            DialOutcome::Wanted(found) => return Ok((found, (*address).to_owned())),
+            DialOutcome::Another => is_taken = true,
+            DialOutcome::Nobody => {}
         }
     }
     Err(Missed { is_taken })
@@ -174,10 +174,10 @@ mod tests {
         addresses
     }
 
-    fn report(replica: ReplicaId, boot: u64, address: &str) -> Report {
+    fn report(replica: ReplicaId, incarnation: u64, address: &str) -> Report {
         Report {
             replica,
-            boot,
+            incarnation,
             address: address.into(),
         }
     }
@@ -193,9 +193,9 @@ mod tests {
         let found = addresses.find(id, |address| {
             dialed.push(address.to_owned());
             match there.iter().find(|(at, _)| *at == address) {
-                Some((_, who)) if *who == id => Answered::Wanted(()),
-                Some(_) => Answered::Another,
-                None => Answered::Nobody,
+                Some((_, who)) if *who == id => DialOutcome::Wanted(()),
+                Some(_) => DialOutcome::Another,
+                None => DialOutcome::Nobody,
             }
         });
         (found.map(|(_, address)| address), dialed)
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn recorded_address_is_tried_first() {
         let mut addresses = recorded();
-        addresses.hear(report(TWO, 9, "copy"));
+        addresses.record_address(report(TWO, 9, "copy"));
         let both = [("copy", TWO), ("b", TWO)];
         assert_eq!(search(&addresses, TWO, &both).0.as_deref(), Some("b"));
         let gone = search(&addresses, TWO, &both[..1]);
@@ -245,8 +245,8 @@ mod tests {
     #[test]
     fn latest_incarnation_report_wins() {
         let mut addresses = recorded();
-        addresses.hear(report(TWO, 5, "new"));
-        addresses.hear(report(TWO, 4, "old"));
+        addresses.record_address(report(TWO, 5, "new"));
+        addresses.record_address(report(TWO, 4, "old"));
         assert_eq!(addresses.reports(), [report(TWO, 5, "new")]);
         addresses.record(TWO, "new");
         // A member that was offline when the address was recorded still needs the report.

@@ -11,7 +11,7 @@ use rustix::fd::BorrowedFd;
 
 use crate::Reason;
 use crate::call::{Channel, Dialed};
-use crate::hello::{Answer, Greeting, HEAD_BYTES, answer_head, check_body};
+use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, answer_head, check_body};
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
@@ -22,7 +22,7 @@ pub(crate) enum HandshakeError {
     /// The connection could not be established or was closed.
     Io(ErrorKind),
     /// Either side rejected the other.
-    Refused(Reason),
+    Rejected(Reason),
     /// A different replica listens at the address. Contains its rejection message.
     Another(String),
 }
@@ -30,7 +30,7 @@ pub(crate) enum HandshakeError {
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            TLS_ERROR => Self::Refused(Reason::Tls(error.to_string())),
+            TLS_ERROR => Self::Rejected(Reason::Tls(error.to_string())),
             kind => Self::Io(kind),
         }
     }
@@ -38,7 +38,7 @@ impl From<io::Error> for HandshakeError {
 
 impl From<Reason> for HandshakeError {
     fn from(reason: Reason) -> Self {
-        Self::Refused(reason)
+        Self::Rejected(reason)
     }
 }
 
@@ -72,17 +72,19 @@ impl Attempt {
     }
 
     /// Makes as much progress as possible without blocking. Returns the answer once it is complete.
-    pub(crate) fn advance(&mut self) -> Result<Option<Answer>, HandshakeError> {
+    pub(crate) fn advance(&mut self) -> Result<Option<HandshakeReply>, HandshakeError> {
         if let Some(greeting) = &self.greeting {
             if !self.dialed.stream.is_connected()? {
                 return Ok(None);
             }
             // The greeting is small enough to fit in the send buffer of a new socket.
-            self.dialed.talk(|channel| channel.write_all(greeting))?;
+            self.dialed
+                .handle_connection(|channel| channel.write_all(greeting))?;
             self.greeting = None;
         }
         let answer = &mut self.answer;
-        self.dialed.talk(|channel| read_answer(channel, answer))
+        self.dialed
+            .handle_connection(|channel| read_answer(channel, answer))
     }
 
     /// Returns whether the TCP connection is established.
@@ -105,14 +107,14 @@ impl Attempt {
 fn read_answer(
     channel: &mut dyn Channel,
     read: &mut Vec<u8>,
-) -> Result<Option<Answer>, HandshakeError> {
+) -> Result<Option<HandshakeReply>, HandshakeError> {
     loop {
         let mut bytes = HEAD_BYTES;
         if let Some((head, body)) = read.split_first_chunk::<HEAD_BYTES>() {
             let (version, length) = answer_head(*head)?;
             if body.len() == length {
                 let body = check_body(*head, body.to_vec())?;
-                return Ok(Some(Answer::decode(version, body)?));
+                return Ok(Some(HandshakeReply::decode(version, body)?));
             }
             bytes += length;
         }

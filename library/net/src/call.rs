@@ -9,7 +9,7 @@ use bytes::Bytes;
 use little_raft_core::ReplicaId;
 
 use crate::frame::{self, End, Frames};
-use crate::hello::{Answer, Greeting, HEAD_BYTES, Purpose, answer_head, check_body};
+use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body};
 use crate::stream::Stream;
 use crate::tls::Session;
 use crate::{Hello, Options, Tls};
@@ -48,7 +48,7 @@ impl Caller {
         self.dialed.stream.set_read_timeout(timeout);
         self.dialed.stream.set_write_timeout(timeout);
         let frames = &mut self.frames;
-        self.dialed.talk(|channel| {
+        self.dialed.handle_connection(|channel| {
             channel.write_all(&frame::wrap(request))?;
             frames.next(&mut Once(channel)).map_err(|end| match end {
                 End::Closed => io::Error::new(ErrorKind::TimedOut, "no response received"),
@@ -100,12 +100,12 @@ impl Dialed {
                 stream.set_read_timeout(timeout);
                 stream.set_write_timeout(timeout);
                 let mut dialed = Self { stream, session };
-                let answer = dialed.talk(|channel| exchange(greeting, channel))?;
+                let answer = dialed.handle_connection(|channel| exchange(greeting, channel))?;
                 Ok((answer, dialed))
             });
             match dialed {
-                Ok((Answer::Welcome(hello, _), dialed)) => return Ok((hello, dialed)),
-                Ok((Answer::Refused(text) | Answer::Another(text), _)) => {
+                Ok((HandshakeReply::Welcome(hello, _), dialed)) => return Ok((hello, dialed)),
+                Ok((HandshakeReply::Rejected(text) | HandshakeReply::Another(text), _)) => {
                     return Err(io::Error::other(text));
                 }
                 Err(other) => error = other,
@@ -114,15 +114,18 @@ impl Dialed {
         Err(error)
     }
 
-    pub(crate) fn talk<T>(&mut self, talk: impl FnOnce(&mut dyn Channel) -> T) -> T {
+    pub(crate) fn handle_connection<T>(
+        &mut self,
+        handle_connection: impl FnOnce(&mut dyn Channel) -> T,
+    ) -> T {
         match &mut self.session {
-            None => talk(&mut &self.stream),
-            Some(session) => talk(&mut session.over(&self.stream)),
+            None => handle_connection(&mut &self.stream),
+            Some(session) => handle_connection(&mut session.over(&self.stream)),
         }
     }
 }
 
-fn exchange(greeting: &Greeting, channel: &mut dyn Channel) -> io::Result<Answer> {
+fn exchange(greeting: &Greeting, channel: &mut dyn Channel) -> io::Result<HandshakeReply> {
     channel.write_all(&greeting.encode())?;
     let mut head = [0; HEAD_BYTES];
     channel.read_exact(&mut head).map_err(|error| {
@@ -139,5 +142,5 @@ fn exchange(greeting: &Greeting, channel: &mut dyn Channel) -> io::Result<Answer
     let mut body = vec![0; length];
     channel.read_exact(&mut body)?;
     let body = check_body(head, body).map_err(io::Error::other)?;
-    Answer::decode(version, body).map_err(io::Error::other)
+    HandshakeReply::decode(version, body).map_err(io::Error::other)
 }

@@ -8,34 +8,37 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::attempt::HandshakeError;
-use crate::hello::{Answer, Greeting, Purpose};
+use crate::hello::{Greeting, HandshakeReply, Purpose};
 use crate::link::{Connection, Link};
-use crate::race::{DialError, Limits, Race};
+use crate::parallel_dial::{DialError, Limits, ParallelDial};
 use crate::shared::{Shared, lock};
-use crate::{Answered, Reason, Refusal};
+use crate::{DialOutcome, Reason, Rejection};
 
 /// Returns a non-blocking connection to the link's peer that is ready for frames. On failure,
 /// returns the rejection from the first address that responded, or else the last error.
 pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<Connection, DialError> {
     link.begins_to_dial();
     let addresses = lock(&shared.addresses).clone();
-    let (mut refused, mut last_error) = (None, io::ErrorKind::AddrNotAvailable.into());
+    let (mut rejected, mut last_error) = (None, io::ErrorKind::AddrNotAvailable.into());
     let found = addresses.find(link.peer, |address| {
-        let (answered, refusal) = match dial_address(link, shared, address) {
-            Ok(connection) => return Answered::Wanted(connection),
+        let (answered, rejection) = match dial_address(link, shared, address) {
+            Ok(connection) => return DialOutcome::Wanted(connection),
             Err(DialError::Unreachable(error)) => {
                 last_error = error;
-                return Answered::Nobody;
+                return DialOutcome::Nobody;
             }
-            Err(DialError::Refused(refusal)) => (Answered::Nobody, refusal),
-            Err(DialError::Another(refusal)) => (Answered::Another, refusal),
+            Err(DialError::Rejected(rejection)) => (DialOutcome::Nobody, rejection),
+            Err(DialError::Another(rejection)) => (DialOutcome::Another, rejection),
         };
         let address = address.to_owned();
-        refused.get_or_insert(Refusal { address, ..refusal });
+        rejected.get_or_insert(Rejection {
+            address,
+            ..rejection
+        });
         answered
     });
     let (connection, address) =
-        found.ok_or(refused.map_or(DialError::Unreachable(last_error), DialError::Refused))?;
+        found.ok_or(rejected.map_or(DialError::Unreachable(last_error), DialError::Rejected))?;
     shared.handler.found(link.peer, &address);
     Ok(connection)
 }
@@ -50,9 +53,9 @@ fn dial_address(link: &Link, shared: &Shared, address: &str) -> Result<Connectio
         purpose: Purpose::Carry(link.class),
         address: lock(&shared.own_address).clone(),
     };
-    let race = Race::new(link, shared, &greeting, address, targets);
+    let parallel_dial = ParallelDial::new(link, shared, &greeting, address, targets);
     let limits = Limits::from(&shared.options);
-    let accepted = race.run(limits, |answer| check(link, shared, answer))?;
+    let accepted = parallel_dial.run(limits, |answer| check(link, shared, answer))?;
     Ok(Connection {
         stream: Arc::new(accepted.dialed.stream),
         address: address.to_owned(),
@@ -85,7 +88,7 @@ fn resolve(address: &str, is_cancelled: impl Fn() -> bool) -> io::Result<Vec<Soc
 
 /// Queries the other members for the addresses reported to them. If the peer has moved, it may have
 /// contacted one of them.
-pub(crate) fn ask_others(link: &Link, shared: &Shared) {
+pub(crate) fn query_others(link: &Link, shared: &Shared) {
     /// Short timeouts, so that another failed host does not delay reconnecting if the peer returns
     /// in the meantime.
     const LIMITS: Limits = Limits {
@@ -98,12 +101,12 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
         let deadline = Instant::now() + LIMITS.connect;
         let targets =
             resolve(address, || link.is_called() || Instant::now() >= deadline).unwrap_or_default();
-        let race = Race::new(link, shared, &greeting, address, targets);
+        let parallel_dial = ParallelDial::new(link, shared, &greeting, address, targets);
         // Members that do not respond are skipped.
-        let _ = race.run(LIMITS, |answer| {
-            if let Answer::Welcome(who, moved) = answer {
+        let _ = parallel_dial.run(LIMITS, |answer| {
+            if let HandshakeReply::Welcome(who, moved) = answer {
                 if who.cluster == shared.me.cluster {
-                    shared.hear_of(moved);
+                    shared.record_addresses(moved);
                 }
             }
             Ok(())
@@ -112,22 +115,24 @@ pub(crate) fn ask_others(link: &Link, shared: &Shared) {
 }
 
 /// Checks that the expected replica accepted the connection.
-fn check(link: &Link, shared: &Shared, answer: Answer) -> Result<(), HandshakeError> {
+fn check(link: &Link, shared: &Shared, answer: HandshakeReply) -> Result<(), HandshakeError> {
     match answer {
-        Answer::Refused(text) => Err(Reason::ByPeer(text).into()),
-        Answer::Another(text) => Err(HandshakeError::Another(text)),
-        Answer::Welcome(who, _) if who.cluster != shared.me.cluster => Err(Reason::OtherCluster {
-            ours: shared.me.cluster,
-            theirs: who.cluster,
+        HandshakeReply::Rejected(text) => Err(Reason::ByPeer(text).into()),
+        HandshakeReply::Another(text) => Err(HandshakeError::Another(text)),
+        HandshakeReply::Welcome(who, _) if who.cluster != shared.me.cluster => {
+            Err(Reason::OtherCluster {
+                ours: shared.me.cluster,
+                theirs: who.cluster,
+            }
+            .into())
         }
-        .into()),
-        Answer::Welcome(who, _) if who.replica != link.peer => Err(Reason::OtherReplica {
+        HandshakeReply::Welcome(who, _) if who.replica != link.peer => Err(Reason::OtherReplica {
             wanted: link.peer,
             found: who.replica,
         }
         .into()),
-        Answer::Welcome(_, moved) => {
-            shared.hear_of(moved);
+        HandshakeReply::Welcome(_, moved) => {
+            shared.record_addresses(moved);
             Ok(())
         }
     }

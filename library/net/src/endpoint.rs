@@ -101,7 +101,7 @@ impl Listener {
             accepting: Mutex::default(),
             threads: Mutex::default(),
             dropped: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
             faults: AtomicU64::new(0),
             reported: Mutex::default(),
         });
@@ -186,7 +186,7 @@ impl Tcp {
         let frame = Frame {
             bytes,
             pipelined,
-            begun: false,
+            is_connection_bound: false,
         };
         shared.count_dropped(link.enter_term(message.term) + link.send(frame));
     }
@@ -224,7 +224,7 @@ impl Tcp {
         let shared = &self.endpoint.shared;
         Counts {
             dropped: shared.dropped.load(Ordering::Relaxed),
-            refused: shared.refused.load(Ordering::Relaxed),
+            rejected: shared.rejected.load(Ordering::Relaxed),
             faults: shared.faults.load(Ordering::Relaxed),
         }
     }

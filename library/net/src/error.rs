@@ -38,7 +38,7 @@ pub enum Side {
 /// A rejected connection or message, intended for logging. Identical rejections are reported at
 /// most once every ten seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// The side that this replica is on.
     pub side: Side,
     /// The remote replica, if it has identified itself or this replica dialed it.
@@ -49,7 +49,7 @@ pub struct Refusal {
     pub reason: Reason,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let direction = match self.side {
             Side::Accepting => "from",

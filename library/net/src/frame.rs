@@ -74,7 +74,7 @@ pub(crate) struct Frames {
     grace: Duration,
     bytes_per_second: u32,
     /// The time at which the reader started waiting for the rest of the current frame.
-    begun: Option<Instant>,
+    started_at: Option<Instant>,
 }
 
 impl Frames {
@@ -86,7 +86,7 @@ impl Frames {
             limit: options.max_frame_bytes,
             grace: options.frame_timeout,
             bytes_per_second: options.min_frame_bytes_per_second.max(1),
-            begun: None,
+            started_at: None,
         }
     }
 
@@ -157,7 +157,7 @@ impl Frames {
                 let room = payload.capacity().min(header.length);
                 payload.resize((have + CHUNK_BYTES).min(room), 0);
             }
-            self.begun.get_or_insert_with(Instant::now);
+            self.started_at.get_or_insert_with(Instant::now);
             have += read(source, &mut payload[have..], || self.check_pace(have))?;
             self.check_pace(have)?;
         }
@@ -165,7 +165,7 @@ impl Frames {
     }
 
     fn finish(&mut self, header: Header, payload: Bytes) -> Result<Bytes, End> {
-        self.begun = None;
+        self.started_at = None;
         if checksum(&header.raw, &payload) == header.checksum {
             Ok(payload)
         } else {
@@ -178,30 +178,32 @@ impl Frames {
         self.chunk.copy_within(self.start..self.end, 0);
         (self.start, self.end) = (0, have);
         if have > 0 {
-            self.begun.get_or_insert_with(Instant::now);
+            self.started_at.get_or_insert_with(Instant::now);
             self.check_pace(have)?;
         }
-        let (begun, grace, pace) = (self.begun, self.grace, self.bytes_per_second);
+        let (started_at, grace, pace) = (self.started_at, self.grace, self.bytes_per_second);
         self.end += read(source, &mut self.chunk[have..], || {
-            check_pace(begun, grace, pace, have)
+            check_pace(started_at, grace, pace, have)
         })?;
         Ok(())
     }
 
     fn check_pace(&self, have: usize) -> Result<(), End> {
-        check_pace(self.begun, self.grace, self.bytes_per_second, have)
+        check_pace(self.started_at, self.grace, self.bytes_per_second, have)
     }
 }
 
 fn check_pace(
-    begun: Option<Instant>,
+    started_at: Option<Instant>,
     grace: Duration,
     bytes_per_second: u32,
     have: usize,
 ) -> Result<(), End> {
     let earned = Duration::from_secs_f64(have as f64 / f64::from(bytes_per_second));
-    match begun {
-        Some(begun) if begun.elapsed() > grace + earned => Err(End::Fault(Reason::TooSlow)),
+    match started_at {
+        Some(started_at) if started_at.elapsed() > grace + earned => {
+            Err(End::Fault(Reason::TooSlow))
+        }
         _ => Ok(()),
     }
 }

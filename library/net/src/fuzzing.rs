@@ -9,7 +9,8 @@ use little_raft_core::{Message, ReplicaId};
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{
-    Answer, Greeting, HEAD_BYTES, Purpose, answer_head, check_body, check_version, greeting_head,
+    Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body, check_version,
+    greeting_head,
 };
 use crate::{Hello, Options, Reason};
 
@@ -60,8 +61,8 @@ pub fn read_greeting(bytes: &[u8]) -> Result<Hello, Reason> {
 /// Encodes an acceptor's answer, which is either its identity or a rejection message.
 pub fn answer(answer: Result<Hello, String>) -> Bytes {
     match answer {
-        Ok(hello) => Answer::Welcome(hello, Vec::new()).encode(),
-        Err(text) => Answer::Refused(text).encode(),
+        Ok(hello) => HandshakeReply::Welcome(hello, Vec::new()).encode(),
+        Err(text) => HandshakeReply::Rejected(text).encode(),
     }
 }
 
@@ -73,9 +74,9 @@ pub fn read_answer(bytes: &[u8]) -> Result<Result<Hello, String>, Reason> {
     let (head, rest) = split(bytes)?;
     let (version, length) = answer_head(head)?;
     let body = check_body(head, part(rest, length)?)?;
-    Ok(match Answer::decode(version, body)? {
-        Answer::Welcome(hello, _) => Ok(hello),
-        Answer::Refused(text) | Answer::Another(text) => Err(text),
+    Ok(match HandshakeReply::decode(version, body)? {
+        HandshakeReply::Welcome(hello, _) => Ok(hello),
+        HandshakeReply::Rejected(text) | HandshakeReply::Another(text) => Err(text),
     })
 }
 

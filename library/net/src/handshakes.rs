@@ -7,7 +7,7 @@
 //! - Its dialer is overdue, so a flood does not evict a legitimate connection from the same host,
 //!   or a connection whose thread is merely slow.
 //!
-//! If no connection can be evicted, the new one waits without a thread (see `arrivals.rs`).
+//! If no connection can be evicted, the new one waits without a thread (see `pending_connections.rs`).
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use crate::Options;
-use crate::arrivals::{Arrival, counts};
+use crate::pending_connections::{PendingConnection, counts};
 use crate::shared::lock;
 use crate::stream::Stream;
 
@@ -33,14 +33,14 @@ pub(crate) struct Handshakes {
 }
 
 impl Handshakes {
-    /// Registers a handshake for `arrival`.
+    /// Registers a handshake for `pending`.
     pub(crate) fn begin(
         &mut self,
-        arrival: Arrival,
+        pending: PendingConnection,
         options: &Options,
     ) -> io::Result<Arc<Handshake>> {
-        let origin = arrival.origin();
-        let stream = Stream::new(arrival.stream)?;
+        let origin = pending.origin();
+        let stream = Stream::new(pending.stream)?;
         // A dialer that does not read its replies must not occupy a thread forever.
         stream.set_write_timeout(options.stall_timeout);
         let handshake = Arc::new(Handshake {
@@ -48,7 +48,7 @@ impl Handshakes {
             stream: Arc::new(stream),
             round_trip: options.handshake_round_trip,
             progress: Mutex::new(Progress {
-                unread: arrival.bytes.into(),
+                unread: pending.bytes.into(),
                 ..Progress::default()
             }),
         });

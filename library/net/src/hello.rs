@@ -35,7 +35,7 @@ pub struct Hello {
     /// The ID of the replica's data directory.
     pub directory_id: u64,
     /// The incarnation number, which distinguishes this run of the replica from earlier runs.
-    pub boot: u64,
+    pub incarnation: u64,
 }
 
 /// The dialer's handshake message.
@@ -82,10 +82,10 @@ impl Purpose {
 
 /// The acceptor's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum HandshakeReply {
     /// The acceptor's identity and the addresses of members that have moved.
     Welcome(Hello, Vec<Report>),
-    Refused(String),
+    Rejected(String),
     /// The acceptor is not the replica that the dialer expected.
     Another(String),
 }
@@ -98,7 +98,7 @@ impl Greeting {
             cluster: 0,
             replica,
             directory_id: 0,
-            boot: 0,
+            incarnation: 0,
         };
         Self {
             who,
@@ -135,7 +135,7 @@ impl Greeting {
     }
 
     /// Returns the reason to reject the dialer, if any.
-    pub(crate) fn reason_to_refuse(
+    pub(crate) fn reason_to_reject(
         &self,
         me: &Hello,
         is_member: impl Fn(ReplicaId) -> bool,
@@ -159,7 +159,7 @@ impl Greeting {
     }
 }
 
-impl Answer {
+impl HandshakeReply {
     pub(crate) fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         match self {
@@ -170,7 +170,7 @@ impl Answer {
                     .iter()
                     .for_each(|report| put_report(&mut body, report));
             }
-            Self::Refused(text) => put_text(&mut body, 1, text),
+            Self::Rejected(text) => put_text(&mut body, 1, text),
             Self::Another(text) => put_text(&mut body, 2, text),
         }
         with_checksum(ANSWER, WIRE_VERSION, &body)
@@ -186,7 +186,7 @@ impl Answer {
         match body.get_u8() {
             0 => check_version(version)?,
             2 => return Ok(Self::Another(text(&body))),
-            _ => return Ok(Self::Refused(text(&body))),
+            _ => return Ok(Self::Rejected(text(&body))),
         }
         if body.len() < HELLO_BYTES {
             return Err(Reason::Foreign);
@@ -259,7 +259,7 @@ fn put_hello(out: &mut BytesMut, hello: &Hello) {
     out.put_u64_le(hello.cluster);
     out.put_u64_le(hello.replica.0);
     out.put_u64_le(hello.directory_id);
-    out.put_u64_le(hello.boot);
+    out.put_u64_le(hello.incarnation);
 }
 
 /// Consumes a [`Hello`] from the front of `body`. Panics if `body` is shorter than 32 bytes.
@@ -268,7 +268,7 @@ fn take_hello(body: &mut Bytes) -> Hello {
         cluster: body.get_u64_le(),
         replica: ReplicaId(body.get_u64_le()),
         directory_id: body.get_u64_le(),
-        boot: body.get_u64_le(),
+        incarnation: body.get_u64_le(),
     }
 }
 
@@ -288,7 +288,7 @@ fn put_report(out: &mut BytesMut, report: &Report) {
     let bytes = REPORT_BYTES + address.len();
     if address.len() <= ADDRESS_BYTES_MAX && out.len() + bytes + CHECKSUM_BYTES <= BODY_BYTES_MAX {
         out.put_u64_le(report.replica.0);
-        out.put_u64_le(report.boot);
+        out.put_u64_le(report.incarnation);
         out.put_u16_le(address.len() as u16);
         out.extend_from_slice(address);
     }
@@ -298,7 +298,7 @@ fn take_report(body: &mut Bytes) -> Option<Report> {
     if body.len() < REPORT_BYTES {
         return None;
     }
-    let (replica, boot) = (ReplicaId(body.get_u64_le()), body.get_u64_le());
+    let (replica, incarnation) = (ReplicaId(body.get_u64_le()), body.get_u64_le());
     let length = usize::from(body.get_u16_le());
     if body.len() < length {
         return None;
@@ -306,7 +306,7 @@ fn take_report(body: &mut Bytes) -> Option<Report> {
     let address = String::from_utf8(body.split_to(length).to_vec()).ok()?;
     Some(Report {
         replica,
-        boot,
+        incarnation,
         address,
     })
 }

@@ -28,7 +28,7 @@ struct Connection {
     /// The peer and message class, if this is a peer connection.
     sender: Option<(ReplicaId, Class)>,
     /// The peer's incarnation number.
-    boot: u64,
+    incarnation: u64,
     /// Whether the connection has carried a message.
     is_used: bool,
 }
@@ -40,7 +40,7 @@ impl Inbound {
             stream,
             has_greeted: false,
             sender: None,
-            boot: 0,
+            incarnation: 0,
             is_used: false,
         };
         lock(&self.connections).insert(number, connection);
@@ -65,11 +65,11 @@ impl Inbound {
         let mut connections = lock(&self.connections);
         let sender = Some((peer.replica, class));
         let same = connections.values().filter(|one| one.sender == sender);
-        let later = same.filter(|one| one.boot > peer.boot);
+        let later = same.filter(|one| one.incarnation > peer.incarnation);
         let mut others = later.filter_map(|one| one.stream.peer_addr());
         let other = others.next().map(|address| address.to_string());
         if let Some(connection) = connections.get_mut(&number) {
-            (connection.sender, connection.boot) = (sender, peer.boot);
+            (connection.sender, connection.incarnation) = (sender, peer.incarnation);
             connection.has_greeted = true;
         }
         let same = connections.values().filter(|one| one.sender == sender);
@@ -90,9 +90,9 @@ impl Inbound {
             return;
         };
         used.is_used = true;
-        let (sender, boot) = (used.sender, used.boot);
+        let (sender, incarnation) = (used.sender, used.incarnation);
         let older = connections.range(..number).map(|(_, one)| one);
-        let replaced = older.filter(|one| one.sender == sender && one.boot <= boot);
+        let replaced = older.filter(|one| one.sender == sender && one.incarnation <= incarnation);
         replaced.for_each(close);
     }
 

@@ -58,7 +58,7 @@ impl Keepalive {
                 link.send(Frame {
                     bytes: crate::frame::wrap(&[]),
                     pipelined: false,
-                    begun: false,
+                    is_connection_bound: false,
                 });
             }
         }

@@ -24,10 +24,10 @@
 //! - **External input** never causes a panic or an unbounded allocation.
 //!
 //! To read the source, start with the API in `endpoint.rs`. Messages are sent by `link.rs` and
-//! `writer.rs`, and received by `acceptor.rs` and `reader.rs`. `arrivals.rs`, `handshakes.rs` and
-//! `inbound.rs` track accepted connections. `dial.rs`, `race.rs`, `attempt.rs` and `hello.rs`
+//! `writer.rs`, and received by `acceptor.rs` and `reader.rs`. `pending_connections.rs`, `handshakes.rs` and
+//! `inbound.rs` track accepted connections. `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs`
 //! establish connections to the addresses that `addresses.rs` selects, and `peers.rs` manages the
-//! set of peers. `callers.rs`, `call.rs` and `ask.rs` send requests, and `tls.rs` implements
+//! set of peers. `connection_pool.rs`, `call.rs` and `identify.rs` send requests, and `tls.rs` implements
 //! encryption. `stream.rs` wraps a socket, and `platform.rs` contains the platform-specific code.
 //! `FORMAT.md` specifies the wire format.
 
@@ -35,11 +35,9 @@
 
 mod acceptor;
 mod addresses;
-mod arrivals;
-mod ask;
 mod attempt;
 mod call;
-mod callers;
+mod connection_pool;
 mod dial;
 mod endpoint;
 mod error;
@@ -49,13 +47,15 @@ mod frame;
 pub mod fuzzing;
 mod handshakes;
 mod hello;
+mod identify;
 mod inbound;
 mod keepalive;
 mod link;
 mod options;
+mod parallel_dial;
 mod peers;
+mod pending_connections;
 mod platform;
-mod race;
 mod reader;
 mod shared;
 mod stream;
@@ -69,13 +69,13 @@ pub mod trust;
 mod wake;
 mod writer;
 
-pub use addresses::{Addresses, Answered, Report};
-pub use ask::ask;
+pub use addresses::{Addresses, DialOutcome, Report};
 pub use call::Caller;
-pub use callers::Callers;
+pub use connection_pool::ConnectionPool;
 pub use endpoint::{Listener, Tcp};
-pub use error::{BindError, Reason, Refusal, Side};
+pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::{Hello, WIRE_VERSION};
+pub use identify::identify;
 pub use options::Options;
 pub use shared::{Counts, Handler};
 #[cfg(feature = "tls")]

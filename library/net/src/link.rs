@@ -29,7 +29,7 @@ pub(crate) struct Frame {
     pub pipelined: bool,
     /// Whether the bytes are valid only on the current connection, because the frame is partially
     /// written or encrypted.
-    pub begun: bool,
+    pub is_connection_bound: bool,
 }
 
 /// An outgoing connection.
@@ -113,7 +113,8 @@ impl Link {
         if self.term.fetch_max(term, Ordering::Relaxed) >= term {
             return 0;
         }
-        self.state().discard(|it| it.pipelined && !it.begun)
+        self.state()
+            .discard(|it| it.pipelined && !it.is_connection_bound)
     }
 
     /// Writes or queues a frame without blocking. Returns the number of dropped frames.
@@ -148,7 +149,7 @@ impl Link {
         let mut dropped = 0;
         if !state.has_room(frame.bytes.len(), self.max_queue_bytes) {
             // Keep a partially written frame, because dropping it would truncate it on the stream.
-            dropped += state.discard(|it| it.pipelined && !it.begun);
+            dropped += state.discard(|it| it.pipelined && !it.is_connection_bound);
             state.report_loss(&self.waker);
             if frame.pipelined || !state.has_room(frame.bytes.len(), self.max_queue_bytes) {
                 return dropped + 1;
@@ -247,7 +248,7 @@ impl Link {
             state.queued_bytes -= frame.bytes.len();
             bytes += frame.bytes.len();
             batch.push_back(match &mut connection.session {
-                Some(session) if !frame.begun => session.seal(&frame.bytes),
+                Some(session) if !frame.is_connection_bound => session.seal(&frame.bytes),
                 _ => frame.bytes,
             });
         }
@@ -267,7 +268,7 @@ impl Link {
     pub(crate) fn disconnected(&self) -> u64 {
         let mut state = self.state();
         (state.connection, state.queueing) = (None, true);
-        state.discard(|it| it.pipelined || it.begun)
+        state.discard(|it| it.pipelined || it.is_connection_bound)
     }
 
     /// Clears the queue of an unreachable peer, because the frames would be stale by the time it is
@@ -320,10 +321,10 @@ fn write_now(connection: Option<&mut Connection>, frame: &mut Frame) -> io::Resu
         stream, session, ..
     } = connection.ok_or(ErrorKind::NotConnected)?;
     if let Some(session) = session {
-        (frame.bytes, frame.begun) = (session.seal(&frame.bytes), true);
+        (frame.bytes, frame.is_connection_bound) = (session.seal(&frame.bytes), true);
     }
     let count = stream.try_write(&[IoSlice::new(&frame.bytes)])?;
-    frame.begun |= count > 0;
+    frame.is_connection_bound |= count > 0;
     frame.bytes.advance(count);
     Ok(())
 }
@@ -336,7 +337,7 @@ mod tests {
         Frame {
             bytes: Bytes::from(vec![0; bytes]),
             pipelined,
-            begun: false,
+            is_connection_bound: false,
         }
     }
 

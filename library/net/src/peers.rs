@@ -44,20 +44,20 @@ impl Shared {
     }
 
     /// Stores the address that a peer advertises in its greeting.
-    pub(crate) fn hear(&self, greeting: &Greeting) {
+    pub(crate) fn record_address(&self, greeting: &Greeting) {
         if self.peer(greeting.who.replica).is_some() {
-            lock(&self.addresses).hear(report_in(greeting));
+            lock(&self.addresses).record_address(report_in(greeting));
         }
     }
 
     /// Stores the address reports relayed by another replica, and immediately dials disconnected
     /// peers whose address changed.
-    pub(crate) fn hear_of(&self, moved: Vec<Report>) {
+    pub(crate) fn record_addresses(&self, moved: Vec<Report>) {
         for report in moved {
             let Some(peer) = self.peer(report.replica) else {
                 continue;
             };
-            let is_news = lock(&self.addresses).hear(report);
+            let is_news = lock(&self.addresses).record_address(report);
             if is_news {
                 peer.each(Link::dial_now);
             }
@@ -71,7 +71,7 @@ impl Shared {
         if id == self.me.replica || self.peer(id).is_some() {
             return Ok(());
         }
-        lock(&self.addresses).hear(report_in(greeting));
+        lock(&self.addresses).record_address(report_in(greeting));
         self.add_peer(id)?;
         self.add_guest(&mut guests, id);
         Ok(())
@@ -171,7 +171,7 @@ impl Shared {
 fn report_in(greeting: &Greeting) -> Report {
     Report {
         replica: greeting.who.replica,
-        boot: greeting.who.boot,
+        incarnation: greeting.who.incarnation,
         address: greeting.address.clone(),
     }
 }

@@ -11,14 +11,14 @@ use little_raft_core::{Codec, Message, ReplicaId};
 use crate::frame::{self, End, Frames};
 use crate::handshakes::Handshake;
 use crate::hello::{
-    Answer, Greeting, HEAD_BYTES, Purpose, check_body, check_version, greeting_head,
+    Greeting, HEAD_BYTES, HandshakeReply, Purpose, check_body, check_version, greeting_head,
 };
 use crate::keepalive::Acknowledging;
 use crate::link::Link;
 use crate::shared::{Shared, lock};
 use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
-use crate::{Reason, Refusal, Side};
+use crate::{Reason, Rejection, Side};
 
 /// How often a reader checks the deadline while waiting for the rest of a frame.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,20 +27,20 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn run(number: u64, socket: &Handshake, shared: &Arc<Shared>, deadline: Instant) {
     let _end = EndOnDrop { number, shared };
     let Some(tls) = &shared.tls else {
-        return talk(number, socket, socket, shared, deadline);
+        return handle_connection(number, socket, socket, shared, deadline);
     };
     match tls.accept(socket.stream(), socket, deadline) {
-        Ok(channel) => talk(number, socket, channel, shared, deadline),
+        Ok(channel) => handle_connection(number, socket, channel, shared, deadline),
         Err(error) => {
             if let End::Fault(reason) = end_of(&error) {
-                refuse(socket.stream(), shared, None, reason);
+                reject(socket.stream(), shared, None, reason);
             }
         }
     }
 }
 
 /// Performs the handshake and reads frames. All I/O goes through `channel`, which wraps `socket`.
-fn talk(
+fn handle_connection(
     number: u64,
     socket: &Handshake,
     mut channel: impl Read + Write,
@@ -64,26 +64,26 @@ fn talk(
         {
             let limit = shared.options.max_callers;
             let text = format!("too many client connections (limit: {limit}); try another replica");
-            drop(channel.write_all(&Answer::Refused(text).encode()));
+            drop(channel.write_all(&HandshakeReply::Rejected(text).encode()));
         }
         Ok((Purpose::Call, _)) => answer_calls(stream, channel, shared),
         Ok((Purpose::Carry(class), greeting)) => {
             let inbound = &shared.inbound;
             if let Some(other) = inbound.handshake_done(number, &greeting.who, class) {
                 let peer = Some(greeting.who.replica);
-                refuse(stream, shared, peer, Reason::Copied { other });
+                reject(stream, shared, peer, Reason::Copied { other });
             }
             serve(number, stream, channel, shared, &greeting);
         }
         Err((peer, End::Fault(reason))) => {
             let answer = match reason {
-                Reason::OtherReplica { .. } => Answer::Another(reason.to_string()),
-                _ => Answer::Refused(reason.to_string()),
+                Reason::OtherReplica { .. } => HandshakeReply::Another(reason.to_string()),
+                _ => HandshakeReply::Rejected(reason.to_string()),
             };
             if reason != Reason::Foreign {
                 let _ = channel.write_all(&answer.encode());
             }
-            refuse(stream, shared, peer, reason);
+            reject(stream, shared, peer, reason);
         }
         Err((_, End::Closed)) => {}
     }
@@ -100,7 +100,7 @@ fn serve(
     let peer = greeting.who.replica;
     // Record the address before answering, so that if two members have moved and connect at the
     // same time, at least one learns the other's address.
-    shared.hear(greeting);
+    shared.record_address(greeting);
     if !welcome(stream, &mut channel, shared) {
         return;
     }
@@ -109,7 +109,7 @@ fn serve(
     let mut channel = Acknowledging::new(channel, shared.options.stall_timeout);
     if let End::Fault(reason) = read_frames(number, &mut channel, shared, peer) {
         shared.faults.fetch_add(1, Ordering::Relaxed);
-        refuse(stream, shared, Some(peer), reason);
+        reject(stream, shared, Some(peer), reason);
     }
     // The next dial shows whether the peer has crashed.
     shared.inbound.ended(number);
@@ -136,7 +136,7 @@ fn answer_calls(stream: &Stream, mut channel: impl Read + Write, shared: &Shared
         }
     };
     shared.faults.fetch_add(1, Ordering::Relaxed);
-    refuse(stream, shared, None, fault);
+    reject(stream, shared, None, fault);
 }
 
 struct EndOnDrop<'a> {
@@ -150,9 +150,9 @@ impl Drop for EndOnDrop<'_> {
     }
 }
 
-fn refuse(stream: &Stream, shared: &Shared, peer: Option<ReplicaId>, reason: Reason) {
+fn reject(stream: &Stream, shared: &Shared, peer: Option<ReplicaId>, reason: Reason) {
     let address = stream.peer_addr();
-    shared.refuse(Refusal {
+    shared.reject(Rejection {
         side: Side::Accepting,
         peer,
         address: address.map_or_else(|| "a closed connection".into(), |it| it.to_string()),
@@ -162,7 +162,7 @@ fn refuse(stream: &Stream, shared: &Shared, peer: Option<ReplicaId>, reason: Rea
 
 fn welcome(stream: &Stream, channel: &mut impl Write, shared: &Shared) -> bool {
     let reports = lock(&shared.addresses).reports();
-    let answer = Answer::Welcome(shared.me, reports);
+    let answer = HandshakeReply::Welcome(shared.me, reports);
     stream.set_read_timeout(READ_TIMEOUT);
     channel.write_all(&answer.encode()).is_ok()
 }
@@ -215,7 +215,7 @@ fn handshake(
     if !matches!(greeting.purpose, Purpose::Carry(_)) {
         return Ok(greeting);
     }
-    match greeting.reason_to_refuse(&shared.me, is_member) {
+    match greeting.reason_to_reject(&shared.me, is_member) {
         None => Ok(greeting),
         Some(Reason::NotMember { .. }) if is_guest(&greeting, shared) => Ok(greeting),
         Some(reason) => {
@@ -255,7 +255,7 @@ fn read_exact(
     mut room: &mut [u8],
     deadline: Instant,
 ) -> Result<(), End> {
-    let mut begun = false;
+    let mut has_data = false;
     while !room.is_empty() {
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -264,10 +264,10 @@ fn read_exact(
         stream.set_read_timeout(left);
         match channel.read(room) {
             // A connection that closes without sending data is only a port probe.
-            Ok(0) if begun => return Err(End::Fault(Reason::Unfinished)),
+            Ok(0) if has_data => return Err(End::Fault(Reason::Unfinished)),
             Ok(0) => return Err(End::Closed),
             Ok(count) => {
-                begun = true;
+                has_data = true;
                 room = &mut room[count..];
             }
             Err(error) if is_temporary(&error) => {}

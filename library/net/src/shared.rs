@@ -14,7 +14,7 @@ use little_raft_core::{Message, ReplicaId};
 use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::wake::Waker;
-use crate::{Addresses, Hello, Options, Refusal, Tls};
+use crate::{Addresses, Hello, Options, Rejection, Tls};
 
 /// Receives an endpoint's messages and events. The endpoint invokes the handler on its own threads,
 /// without holding any of its locks.
@@ -73,8 +73,8 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// Reports a rejected connection or message, so that it can be logged.
-    fn refused(&self, refusal: Refusal) {
-        let _ = refusal;
+    fn rejected(&self, rejection: Rejection) {
+        let _ = rejection;
     }
 }
 
@@ -86,7 +86,7 @@ pub struct Counts {
     pub dropped: u64,
     /// The number of connections rejected by either side, plus messages that were too large to
     /// send.
-    pub refused: u64,
+    pub rejected: u64,
     /// The number of accepted connections that were closed because the peer violated the protocol
     /// after the handshake.
     pub faults: u64,
@@ -109,9 +109,9 @@ pub(crate) struct Shared {
     pub accepting: Mutex<Option<JoinHandle<()>>>,
     pub threads: Mutex<Vec<JoinHandle<()>>>,
     pub dropped: AtomicU64,
-    pub refused: AtomicU64,
+    pub rejected: AtomicU64,
     pub faults: AtomicU64,
-    pub reported: Mutex<Vec<(Instant, Refusal)>>,
+    pub reported: Mutex<Vec<(Instant, Rejection)>>,
 }
 
 /// The links to one peer.
@@ -161,26 +161,26 @@ impl Shared {
 
     /// Counts a rejection and reports it, unless an identical one was reported recently. An unknown
     /// peer may dial many times per second.
-    pub(crate) fn refuse(&self, refusal: Refusal) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        if self.should_report(&refusal) {
-            self.handler.refused(refusal);
+    pub(crate) fn reject(&self, rejection: Rejection) {
+        self.rejected.fetch_add(1, Ordering::Relaxed);
+        if self.should_report(&rejection) {
+            self.handler.rejected(rejection);
         }
     }
 
-    fn should_report(&self, refusal: &Refusal) -> bool {
+    fn should_report(&self, rejection: &Rejection) -> bool {
         const QUIET: Duration = Duration::from_secs(10);
         const REMEMBERED: usize = 32;
         let mut reported = lock(&self.reported);
         reported.retain(|(when, _)| when.elapsed() < QUIET);
-        let known = |(_, old): &(Instant, Refusal)| {
+        let known = |(_, old): &(Instant, Rejection)| {
             // Ignore the address, because a dialer uses a new source port each time.
-            (old.side, old.peer, &old.reason) == (refusal.side, refusal.peer, &refusal.reason)
+            (old.side, old.peer, &old.reason) == (rejection.side, rejection.peer, &rejection.reason)
         };
         if reported.iter().any(known) || reported.len() == REMEMBERED {
             return false;
         }
-        reported.push((Instant::now(), refusal.clone()));
+        reported.push((Instant::now(), rejection.clone()));
         true
     }
 }

@@ -10,16 +10,16 @@ use bytes::{Buf, Bytes};
 use little_raft_core::message::Class;
 use rustix::event::PollFlags;
 
-use crate::dial::{ask_others, dial};
+use crate::dial::{dial, query_others};
 use crate::keepalive::Keepalive;
 use crate::link::{Connection, Link, Signals};
-use crate::race::DialError;
+use crate::parallel_dial::DialError;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{Options, Reason, Refusal, Side};
+use crate::{Options, Reason, Rejection, Side};
 
 /// The number of failed dials between queries to other members for the peer's address.
-const ASKS_EVERY: u32 = 10;
+const QUERY_EVERY: u32 = 10;
 
 /// Runs until the link is stopped.
 pub(crate) fn run(link: &Link, shared: &Shared) {
@@ -44,13 +44,13 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
                 match error {
                     DialError::Unreachable(_) if link.must_stop_dialing() => {}
                     DialError::Unreachable(error) => report_failed_dial(link, shared, &error),
-                    DialError::Refused(refusal) | DialError::Another(refusal) => {
-                        backoff.refused();
-                        shared.refuse(refusal);
+                    DialError::Rejected(rejection) | DialError::Another(rejection) => {
+                        backoff.rejected();
+                        shared.reject(rejection);
                     }
                 }
-                if link.class == Class::Urgent && backoff.failures % ASKS_EVERY == 2 {
-                    ask_others(link, shared);
+                if link.class == Class::Urgent && backoff.failures % QUERY_EVERY == 2 {
+                    query_others(link, shared);
                 }
                 if backoff.next == backoff.max {
                     shared.remove_lost_guest(link.peer);
@@ -124,7 +124,7 @@ fn pause(link: &Link, shared: &Shared, wait: Duration) -> bool {
 
 fn report(link: &Link, shared: &Shared, signals: Signals) {
     if let Some(bytes) = signals.too_big {
-        shared.refuse(Refusal {
+        shared.reject(Rejection {
             side: Side::Dialing,
             peer: Some(link.peer),
             address: "its address".into(),
@@ -211,7 +211,7 @@ impl Backoff {
         self.next = (self.next * 2).clamp(self.min, self.max);
     }
 
-    fn refused(&mut self) {
+    fn rejected(&mut self) {
         self.next = self.max;
     }
 

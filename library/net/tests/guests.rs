@@ -26,7 +26,8 @@ fn dialer_without_address_is_rejected() {
     let second = address(&two);
     let two = start(two, hello(2), peers([(1, "127.0.0.1:1")]));
     let _nine = start(nine, hello(9), peers([(2, &second)]));
-    two.recorder.wait_refusal("replica 9 is not a member here");
+    two.recorder
+        .wait_rejection("replica 9 is not a member here");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use authority::{Authority, Issued, Side};
 use bytes::Bytes;
 use common::*;
 use little_raft_core::ReplicaId;
-use little_raft_net::{Caller, Options, Tls, ask};
+use little_raft_net::{Caller, Options, Tls, identify};
 
 /// A temporary directory for certificates, which is deleted on drop.
 struct Folder(PathBuf);
@@ -100,8 +100,8 @@ fn invalid_certificate_is_reported_on_both_sides() {
     ];
     for (bad, said_by_good, said_by_bad) in cases {
         let (one, two) = pair(good.clone(), bad);
-        one.recorder.wait_refusal(said_by_good);
-        two.recorder.wait_refusal(said_by_bad);
+        one.recorder.wait_rejection(said_by_good);
+        two.recorder.wait_rejection(said_by_bad);
         two.tcp.send(ReplicaId(1), read(2, 1, 1));
         one.tcp.send(ReplicaId(2), read(1, 2, 1));
         let arrived = |end: &End| end.recorder.with(|record| record.messages.len());
@@ -125,7 +125,7 @@ fn separate_client_and_server_certificates_work() {
     one.recorder.wait_messages(1);
     two.recorder.wait_messages(1);
     let (three, _four) = pair(for_servers("three"), for_servers("four"));
-    three.recorder.wait_refusal("replace its certificate");
+    three.recorder.wait_rejection("replace its certificate");
 }
 
 #[test]
@@ -139,13 +139,19 @@ fn rotated_certificates_apply_to_new_connections() {
     let wait = Duration::from_secs(20);
     let old = tls(&before.issue("client"), &before);
     let new = tls(&after.issue("client"), &after);
-    assert_eq!(ask(&one.address, wait, old.as_ref()).unwrap(), hello(1));
-    ask(&one.address, wait, new.as_ref()).unwrap_err();
+    assert_eq!(
+        identify(&one.address, wait, old.as_ref()).unwrap(),
+        hello(1)
+    );
+    identify(&one.address, wait, new.as_ref()).unwrap_err();
     let issued = after.issue("own");
     fs::copy(issued.certificate, &own.certificate).unwrap();
     fs::copy(issued.key, &own.key).unwrap();
     fs::copy(after.certificate(), before.certificate()).unwrap();
-    assert_eq!(ask(&one.address, wait, new.as_ref()).unwrap(), hello(1));
+    assert_eq!(
+        identify(&one.address, wait, new.as_ref()).unwrap(),
+        hello(1)
+    );
 }
 
 #[test]
@@ -155,7 +161,7 @@ fn revocation_file_without_crl_is_rejected() {
     let own = tls(&ours.issue("own"), &ours);
     let one = start(listen().secured_by(own.clone()), hello(1), peers([]));
     let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
-    let error = ask(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
+    let error = identify(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
     assert!(error.to_string().contains("contains no CRL"), "{error}");
 }
 

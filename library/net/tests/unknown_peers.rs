@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, BytesMut};
 use common::*;
 use little_raft_core::{Codec, ReplicaId};
-use little_raft_net::{Caller, Callers, Hello, Options, WIRE_VERSION};
+use little_raft_net::{Caller, ConnectionPool, Hello, Options, WIRE_VERSION};
 
 /// Returns short timeouts. Only tests of these timeouts use them, because they can also end a valid
 /// handshake on a loaded host.
@@ -112,7 +112,9 @@ fn garbage_greeting_closes_connection() {
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     ends(stream);
-    host.0.recorder.wait_refusal("not a Little Raft handshake");
+    host.0
+        .recorder
+        .wait_rejection("not a Little Raft handshake");
     still_works(&host);
 }
 
@@ -130,7 +132,7 @@ fn oversized_or_corrupt_greeting_is_rejected() {
         let mut stream = TcpStream::connect(&host.0.address).unwrap();
         stream.write_all(&bytes).unwrap();
         ends(stream);
-        host.0.recorder.wait_refusal(text);
+        host.0.recorder.wait_rejection(text);
         still_works(&host);
     }
 }
@@ -164,7 +166,7 @@ fn invalid_frame_closes_only_its_connection() {
         let mut stream = greeted(&host.0);
         stream.write_all(&bytes).unwrap();
         ends(stream);
-        host.0.recorder.wait_refusal(text);
+        host.0.recorder.wait_rejection(text);
         assert_eq!(host.0.tcp.counts().faults, 1);
         still_works(&host);
     }
@@ -178,13 +180,13 @@ fn partial_greeting_and_frame_time_out() {
         .write_all(&greeting(WIRE_VERSION, CLUSTER, 1, 2)[..20])
         .unwrap();
     ends(stream);
-    host.0.recorder.wait_refusal("not completed in time");
+    host.0.recorder.wait_rejection("not completed in time");
     let mut stream = greeted(&host.0);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
     ends(stream);
     host.0
         .recorder
-        .wait_refusal("waiting for the rest of a message");
+        .wait_rejection("waiting for the rest of a message");
     still_works(&host);
 }
 
@@ -274,11 +276,11 @@ fn request_beyond_the_caller_limit_is_not_delivered() {
     };
     let two = start(listen_with(options), hello(2), peers([]));
     let _caller = Caller::dial(&two.address, TIMEOUT, None).unwrap();
-    let refused = Callers::new(None)
+    let rejected = ConnectionPool::new(None)
         .request(&two.address, b"request", TIMEOUT)
         .unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-    assert!(refused.to_string().contains("(limit: 1)"), "{refused}");
+    assert_eq!(rejected.kind(), ErrorKind::ConnectionRefused);
+    assert!(rejected.to_string().contains("(limit: 1)"), "{rejected}");
 }
 
 fn refuses(dialer: Hello, wanted: u64, theirs: &str) {
@@ -288,9 +290,9 @@ fn refuses(dialer: Hello, wanted: u64, theirs: &str) {
     let one = start(one, dialer, peers([(wanted, &second)]));
     one.tcp
         .send(ReplicaId(wanted), read(dialer.replica.0, wanted, 1));
-    let at_dialer = one.recorder.wait_refusal("rejected by peer").to_string();
+    let at_dialer = one.recorder.wait_rejection("rejected by peer").to_string();
     assert!(at_dialer.contains(theirs), "{at_dialer}");
-    two.recorder.wait_refusal(theirs);
+    two.recorder.wait_rejection(theirs);
     assert!(two.recorder.with(|record| record.messages.is_empty()));
 }
 
@@ -320,8 +322,11 @@ fn p69_duplicate_member_is_accepted_and_reported() {
     let host = listen();
     let there = address(&host);
     let host = start(host, hello(2), peers([(1, "127.0.0.1:1")]));
-    let run = |boot| {
-        let hello = Hello { boot, ..hello(1) };
+    let run = |incarnation| {
+        let hello = Hello {
+            incarnation,
+            ..hello(1)
+        };
         start(listen(), hello, peers([(2, &there)]))
     };
     let copy = run(8);
@@ -332,8 +337,8 @@ fn p69_duplicate_member_is_accepted_and_reported() {
     host.recorder.wait_messages(2);
     copy.tcp.send(ReplicaId(2), read(1, 2, 3));
     host.recorder.wait_messages(3);
-    let refusal = host.recorder.wait_refusal("copy of its data directory");
-    let text = refusal.to_string();
+    let rejection = host.recorder.wait_rejection("copy of its data directory");
+    let text = rejection.to_string();
     assert_eq!(text.matches("127.0.0.1:").count(), 2, "{text}");
 }
 
@@ -353,7 +358,7 @@ fn other_wire_version_is_rejected_with_reason() {
         WIRE_VERSION + 1
     );
     assert!(text.contains(&expected), "{text}");
-    two.recorder.wait_refusal(&expected);
+    two.recorder.wait_rejection(&expected);
 }
 
 /// Messages must reach the intended replica, and never the one that took over its address.
@@ -367,15 +372,18 @@ fn p52_swapped_addresses_cause_no_misdelivery() {
     for (end, id) in [(&two, 2), (&three, 3)] {
         // A failed dial drops the queued messages, and the first dial may have only one candidate
         // address.
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while end.recorder.with(|record| record.messages.is_empty()) {
-            assert!(begun.elapsed() < TIMEOUT, "replica {id} received nothing");
+            assert!(
+                started_at.elapsed() < TIMEOUT,
+                "replica {id} received nothing"
+            );
             one.tcp.send(ReplicaId(id), read(1, id, 77));
             thread::sleep(Duration::from_millis(10));
         }
         let messages = end.recorder.wait_messages(1);
         assert!(messages.iter().all(|it| *it == read(1, id, 77)));
         end.recorder
-            .wait_refusal(&format!("but found replica {id};"));
+            .wait_rejection(&format!("but found replica {id};"));
     }
 }

@@ -30,7 +30,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipNotes;
+use little_raft::internals::SkipMarkers;
 use thiserror::Error;
 
 /// An error returned by [`skip_entry`]. Nothing was changed.
@@ -69,8 +69,8 @@ pub enum SkipError {
 ///
 /// Fails if the replica has not stopped at this entry, or if its directory cannot be modified.
 pub fn skip_entry(dir: impl AsRef<Path>, entry: EntryId) -> Result<(), SkipError> {
-    let (notes, dir) = (SkipNotes::new(dir.as_ref()), dir.as_ref().to_path_buf());
-    match notes.agree(entry) {
+    let (markers, dir) = (SkipMarkers::new(dir.as_ref()), dir.as_ref().to_path_buf());
+    match markers.agree(entry) {
         Ok(true) => Ok(()),
         Ok(false) => Err(SkipError::NotFailed { entry, dir }),
         Err(source) => Err(SkipError::Io { dir, source }),

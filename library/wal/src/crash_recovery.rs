@@ -101,7 +101,7 @@ fn read_segments(
         opened.push(open_segment(disk, dir, scan.directory_id, number)?);
     }
     // Only the newest segment may be preallocated and unused.
-    let (newest, begun) = match opened.pop() {
+    let (newest, used) = match opened.pop() {
         Some((newest, None)) => (Some(newest), opened),
         Some(last) => {
             opened.push(last);
@@ -109,11 +109,11 @@ fn read_segments(
         }
         None => unreachable!("the manifest lists at least one segment"),
     };
-    let begun = require_headers(begun)?;
+    let used = require_headers(used)?;
     let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
     let mut must_roll = false;
-    for (place, (segment, header)) in begun.iter().enumerate() {
-        let stop = begun.get(place + 1).map(|(_, next)| next.previous_end);
+    for (place, (segment, header)) in used.iter().enumerate() {
+        let stop = used.get(place + 1).map(|(_, next)| next.previous_end);
         let found = scan.segment(segment, header, stop, place == 0)?;
         torn = found.torn.then(|| Torn {
             file: segment.path.clone(),
@@ -144,7 +144,7 @@ fn read_segments(
     }
     // Check the length of the last used segment separately, because there is no later segment
     // header that would reveal a truncation.
-    if let Some((segment, header)) = begun.last() {
+    if let Some((segment, header)) = used.last() {
         check_length(segment, segment.bytes, header.bytes)?;
     }
     if let Some(spare) = &spare {
@@ -214,14 +214,14 @@ type Opened = (Arc<Segment>, Option<SegmentHeader>);
 /// Checks that every segment in `opened` has a header. Each of these segments is followed by a
 /// later segment, which proves that its header was synced.
 fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
-    let begun = opened.into_iter().map(|(segment, header)| {
+    let used = opened.into_iter().map(|(segment, header)| {
         let Some(header) = header else {
             let what = "the header is missing, but a later segment exists";
             return Err(Corruption::new(&segment.path, 0, what).into());
         };
         Ok((segment, header))
     });
-    begun.collect()
+    used.collect()
 }
 
 /// Opens a listed segment and reads its header, which is `None` if the segment is unused.

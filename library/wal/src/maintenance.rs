@@ -28,14 +28,14 @@ const DOUBLED_BYTES_MAX: u64 = 256 << 20;
 
 /// The state shared by the log, its readers and its maintenance.
 ///
-/// Lock order: `upkeep`, then `index`. `index` is never held during I/O.
+/// Lock order: `maintenance`, then `index`. `index` is never held during I/O.
 pub(crate) struct Shared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) options: Options,
     pub(crate) directory_id: u64,
     pub(crate) index: RwLock<Index>,
-    pub(crate) upkeep: Mutex<MaintenanceState>,
+    pub(crate) maintenance: Mutex<MaintenanceState>,
     pub(crate) low_space: AtomicBool,
     /// The reason why the log is closed, if it is.
     pub(crate) closed: Mutex<Option<String>>,
@@ -113,8 +113,10 @@ impl Maintainer {
 }
 
 impl Shared {
-    pub(crate) fn upkeep(&self) -> MutexGuard<'_, MaintenanceState> {
-        self.upkeep.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn maintenance(&self) -> MutexGuard<'_, MaintenanceState> {
+        self.maintenance
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn check_open(&self) -> Result<(), AppendError> {
@@ -152,31 +154,33 @@ impl Shared {
     }
 
     pub(crate) fn maintain(&self) -> Result<Appended, AppendError> {
-        let mut upkeep = self.upkeep();
+        let mut maintenance = self.maintenance();
         self.check_open()?;
-        self.drop_head(&mut upkeep)?;
-        self.release_recycled(&mut upkeep);
+        self.drop_head(&mut maintenance)?;
+        self.release_recycled(&mut maintenance);
         // A full disk is reported by `low_space`.
-        let _full = self.prepare(&mut upkeep, 0, true)?;
+        let _full = self.prepare(&mut maintenance, 0, true)?;
         Ok(self.appended())
     }
 
     pub(crate) fn checkpoint(&self) -> Result<(), AppendError> {
-        let mut upkeep = self.upkeep();
+        let mut maintenance = self.maintenance();
         self.check_open()?;
-        let listed = upkeep.manifest.listed();
+        let listed = maintenance.manifest.listed();
         let synced = (self.index.read().unwrap_or_else(PoisonError::into_inner)).synced;
         if synced == listed.synced {
             return Ok(());
         }
-        let changed = upkeep.manifest.change(SegmentList { synced, ..listed });
-        changed.map_err(|error| self.fail(upkeep.manifest.path().to_path_buf(), error))
+        let changed = maintenance
+            .manifest
+            .change(SegmentList { synced, ..listed });
+        changed.map_err(|error| self.fail(maintenance.manifest.path().to_path_buf(), error))
     }
 
     /// Drops the oldest segments if they no longer contain live entries. The replica's vote is not
     /// lost, because every segment starts with a copy of the hard state and the snapshot metadata.
-    fn drop_head(&self, upkeep: &mut MaintenanceState) -> Result<(), AppendError> {
-        let listed = upkeep.manifest.listed();
+    fn drop_head(&self, maintenance: &mut MaintenanceState) -> Result<(), AppendError> {
+        let listed = maintenance.manifest.listed();
         let first = {
             let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
             let needed = index.log.oldest_segment();
@@ -185,8 +189,8 @@ impl Shared {
         if first <= listed.first {
             return Ok(());
         }
-        let path = upkeep.manifest.path().to_path_buf();
-        upkeep
+        let path = maintenance.manifest.path().to_path_buf();
+        maintenance
             .manifest
             .change(SegmentList { first, ..listed })
             .map_err(|error| self.fail(path, error))?;
@@ -196,14 +200,14 @@ impl Shared {
             std::mem::replace(&mut index.segments, kept)
         };
         for segment in dropped.into_values() {
-            self.recycle(upkeep, segment);
+            self.recycle(maintenance, segment);
         }
         Ok(())
     }
 
     /// Keeps a dropped segment's file for reuse, or deletes it. A failure is harmless, because the
     /// next startup cleans up.
-    fn recycle(&self, upkeep: &mut MaintenanceState, segment: Arc<Segment>) {
+    fn recycle(&self, maintenance: &mut MaintenanceState, segment: Arc<Segment>) {
         let path = segment.path.clone();
         let full_size = segment.bytes == self.options.segment_bytes();
         // A corrupt file may occupy bad sectors.
@@ -214,10 +218,10 @@ impl Shared {
         // When the disk is nearly full, new segments are created smaller than this file and so
         // cannot reuse it. Keeping the file would only take up space that the new segments need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
-        if intact && unread && full_size && has_room && upkeep.recycled.len() < RECYCLED_MAX {
+        if intact && unread && full_size && has_room && maintenance.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
             if self.disk.rename(&path, &name).is_ok() {
-                upkeep.recycled.push(name);
+                maintenance.recycled.push(name);
             }
         } else {
             let _left_for_the_next_start = self.disk.remove(&path);
@@ -227,10 +231,10 @@ impl Shared {
     /// Deletes the recycled files if the disk is nearly full. In that situation, new segments are
     /// created smaller than these files and so cannot reuse them, and the state machine may need
     /// the space.
-    fn release_recycled(&self, upkeep: &mut MaintenanceState) {
+    fn release_recycled(&self, maintenance: &mut MaintenanceState) {
         let free_bytes = || self.disk.free_bytes(&self.dir);
-        if !upkeep.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
-            for path in upkeep.recycled.drain(..) {
+        if !maintenance.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
+            for path in maintenance.recycled.drain(..) {
                 let _left_for_the_next_start = self.disk.remove(&path);
             }
         }
@@ -241,11 +245,11 @@ impl Shared {
     /// faster.
     pub(crate) fn prepare(
         &self,
-        upkeep: &mut MaintenanceState,
+        maintenance: &mut MaintenanceState,
         need: u64,
         fill: bool,
     ) -> Result<bool, AppendError> {
-        if upkeep
+        if maintenance
             .spare
             .as_ref()
             .is_some_and(|spare| spare.bytes >= need)
@@ -253,9 +257,9 @@ impl Shared {
             self.low_space.store(false, Ordering::Relaxed);
             return Ok(true);
         }
-        match self.make_spare(upkeep, need, fill) {
+        match self.make_spare(maintenance, need, fill) {
             Ok(spare) => {
-                upkeep.spare = Some(Arc::new(spare));
+                maintenance.spare = Some(Arc::new(spare));
                 self.low_space.store(false, Ordering::Relaxed);
                 Ok(true)
             }
@@ -269,24 +273,24 @@ impl Shared {
 
     fn make_spare(
         &self,
-        upkeep: &mut MaintenanceState,
+        maintenance: &mut MaintenanceState,
         need: u64,
         fill: bool,
     ) -> Result<Segment, PrepareError> {
-        let listed = upkeep.manifest.listed();
-        let number = upkeep
+        let listed = maintenance.manifest.listed();
+        let number = maintenance
             .spare
             .as_ref()
             .map_or(listed.last + 1, |spare| spare.number);
         let planned = self.planned_bytes().max(need.next_multiple_of(4096));
-        let (file, from, bytes) = self.take_recycled(upkeep, planned).map_or_else(
+        let (file, from, bytes) = self.take_recycled(maintenance, planned).map_or_else(
             || self.make_file(planned, need, fill),
             |(file, from)| Ok((file, from, planned)),
         )?;
         let path = segment_path(&self.dir, number);
         // The segment's name must be durable and listed in the manifest before anything is written
         // to it.
-        self.rename_to_spare(upkeep, &from, &path)?;
+        self.rename_to_spare(maintenance, &from, &path)?;
         let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
         let is_new = number > listed.last;
         let synced = self.disk.sync_dir(&self.dir);
@@ -301,12 +305,12 @@ impl Shared {
                 failed(&self.dir, error)
             }
         })?;
-        let change = upkeep.manifest.change(SegmentList {
+        let change = maintenance.manifest.change(SegmentList {
             last: number,
             last_bytes: bytes,
             ..listed
         });
-        change.map_err(|error| failed(upkeep.manifest.path(), error))?;
+        change.map_err(|error| failed(maintenance.manifest.path(), error))?;
         Ok(Segment {
             number,
             path,
@@ -319,18 +323,21 @@ impl Shared {
     /// cannot replace an open file.
     fn rename_to_spare(
         &self,
-        upkeep: &mut MaintenanceState,
+        maintenance: &mut MaintenanceState,
         from: &Path,
         path: &Path,
     ) -> Result<(), PrepareError> {
-        let closed = upkeep.spare.take().map(|spare| (spare.number, spare.bytes));
+        let closed = maintenance
+            .spare
+            .take()
+            .map(|spare| (spare.number, spare.bytes));
         let Err(error) = self.disk.rename(from, path) else {
             return Ok(());
         };
         // The manifest still lists the old spare segment, so a retry must not skip its number.
         if let Some((number, bytes)) = closed {
             let file = self.disk.open(path);
-            upkeep.spare = Some(Arc::new(Segment {
+            maintenance.spare = Some(Arc::new(Segment {
                 number,
                 path: path.into(),
                 file: file.map_err(|error| PrepareError::Failed(path.into(), error))?,
@@ -354,11 +361,11 @@ impl Shared {
 
     fn take_recycled(
         &self,
-        upkeep: &mut MaintenanceState,
+        maintenance: &mut MaintenanceState,
         planned: u64,
     ) -> Option<(Arc<dyn DiskFile>, PathBuf)> {
         while planned == self.options.segment_bytes() {
-            let path = upkeep.recycled.pop()?;
+            let path = maintenance.recycled.pop()?;
             match self.disk.open(&path) {
                 Ok(file) if file.length().is_ok_and(|length| length == planned) => {
                     return Some((file, path));

@@ -70,14 +70,14 @@ impl OfflineWal {
         let found = recover(&*disk, dir, recorded.directory_id, manifest.listed())?;
         let (newest_batch, torn) = (found.newest_batch.clone(), found.torn.clone());
         let newest_batch = newest_batch.map(|range| (found.active.clone(), range));
-        let upkeep = MaintenanceState {
+        let maintenance = MaintenanceState {
             manifest,
             spare: found.spare.clone(),
             recycled: Vec::new(),
             lock: Some(lock),
         };
         let directory_id = recorded.directory_id;
-        let wal = Wal::assemble(disk.clone(), dir, options, directory_id, upkeep, found);
+        let wal = Wal::assemble(disk.clone(), dir, options, directory_id, maintenance, found);
         Ok(Some(Self {
             disk,
             dir: dir.to_path_buf(),

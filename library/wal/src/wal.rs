@@ -156,14 +156,21 @@ impl Wal {
             Corruption::new(dir.join("identity"), 0, what)
         })?;
         store_identity(&*disk, dir, &identity, &mut recycled)?;
-        let upkeep = MaintenanceState {
+        let maintenance = MaintenanceState {
             manifest,
             spare: found.spare.clone(),
             recycled,
             lock: Some(lock),
         };
         let torn = found.torn.clone();
-        let mut wal = Self::assemble(disk, dir, options, identity.directory_id, upkeep, found);
+        let mut wal = Self::assemble(
+            disk,
+            dir,
+            options,
+            identity.directory_id,
+            maintenance,
+            found,
+        );
         if let Some(plan) = &plan {
             plan.append_missing(&mut wal)?;
         }
@@ -200,7 +207,7 @@ impl Wal {
         dir: &Path,
         options: Options,
         directory_id: u64,
-        upkeep: MaintenanceState,
+        maintenance: MaintenanceState,
         found: ScanResult,
     ) -> Self {
         let index = Index {
@@ -214,7 +221,7 @@ impl Wal {
             },
             corrupt: None,
         };
-        let manifest = &upkeep.manifest;
+        let manifest = &maintenance.manifest;
         let manifest = (manifest.file().clone(), manifest.path().to_path_buf());
         let shared = Shared {
             disk,
@@ -222,7 +229,7 @@ impl Wal {
             options,
             directory_id,
             index: RwLock::new(index),
-            upkeep: Mutex::new(upkeep),
+            maintenance: Mutex::new(maintenance),
             low_space: AtomicBool::new(false),
             closed: Mutex::new(None),
         };
@@ -243,7 +250,7 @@ impl Wal {
     }
 
     pub(crate) fn with_manifest<T>(&self, look: impl FnOnce(&Manifest) -> T) -> T {
-        look(&self.shared.upkeep().manifest)
+        look(&self.shared.maintenance().manifest)
     }
 
     pub(crate) fn restored(&self) -> Result<Restored, OpenError> {
@@ -488,11 +495,11 @@ impl Wal {
     }
 
     fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
-        let mut upkeep = self.shared.upkeep();
+        let mut maintenance = self.shared.maintenance();
         // Skip zero-filling, because it would delay this append. The trade-off is that later
         // appends to this segment are slower.
-        let ready = self.shared.prepare(&mut upkeep, need, false)?;
-        let spare = upkeep.spare.clone().filter(|_| ready);
+        let ready = self.shared.prepare(&mut maintenance, need, false)?;
+        let spare = maintenance.spare.clone().filter(|_| ready);
         spare.ok_or_else(|| AppendError::NoSpace {
             dir: self.shared.dir.clone(),
             bytes: need,
@@ -516,7 +523,7 @@ impl Wal {
     /// Makes `next` the active segment, after its first batch has been synced. `maintenance` then
     /// preallocates a new spare.
     fn begin(&mut self, next: Arc<Segment>) {
-        self.shared.upkeep().spare = None;
+        self.shared.maintenance().spare = None;
         let index = self.shared.index.write();
         let mut index = index.unwrap_or_else(PoisonError::into_inner);
         index.active_number = next.number;
@@ -559,9 +566,9 @@ impl Wal {
 impl Drop for Wal {
     /// Releases the directory's lock, even if readers still exist.
     fn drop(&mut self) {
-        let mut upkeep = self.shared.upkeep();
+        let mut maintenance = self.shared.maintenance();
         self.shared.close("the log was dropped".into());
-        upkeep.lock = None;
+        maintenance.lock = None;
     }
 }
 

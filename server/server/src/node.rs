@@ -111,11 +111,11 @@ impl Node {
         if may_nest && Command::decode(command.clone()).is_err() {
             return Err(rejected(Rejection::TooManyOps));
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let pending = self.metrics.propose();
         let applied = loop {
             match traces::propose(&self.replica, command.clone()).await {
-                Err(ProposeError::DiskFull) if begun.elapsed() < patience => {
+                Err(ProposeError::DiskFull) if started_at.elapsed() < patience => {
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
                 applied => break applied,
@@ -126,7 +126,7 @@ impl Node {
             self.metrics.proposal_failed();
         }
         let applied = applied.map_err(propose_error_status)?;
-        self.views.answered(begun.elapsed());
+        self.views.answered(started_at.elapsed());
         let applied = applied.map_err(rejected)?;
         if applied.is_long() {
             offload(|| applied.answer()).await
@@ -161,7 +161,7 @@ impl Node {
         ids: Vec<i64>,
         keeps_alive: bool,
     ) -> Result<Vec<LeaseTime>, Status> {
-        let (count, begun) = (ids.len(), Instant::now());
+        let (count, started_at) = (ids.len(), Instant::now());
         let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
         loop {
             let answer = self.replica.query_leader(query.clone()).await;
@@ -171,7 +171,7 @@ impl Node {
             if times.len() == count && !times.iter().any(|time| time.is_ending) {
                 return Ok(times);
             }
-            if begun.elapsed() > LEADER_TIMEOUT {
+            if started_at.elapsed() > LEADER_TIMEOUT {
                 return Err(timed_out());
             }
             tokio::time::sleep(QUERY_RETRY_INTERVAL).await;

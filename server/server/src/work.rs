@@ -224,11 +224,13 @@ mod tests {
     #[tokio::test]
     async fn canceled_work_is_never_started() {
         let queue = Queue::new(1);
-        let (begun, has_begun) = std::sync::mpsc::channel();
+        let (started, has_started) = std::sync::mpsc::channel();
         let turn = queue.turn(origin(1, 1)).await;
-        let left = queue.run(origin(1, 2), move || begun.send(()));
+        let left = queue.run(origin(1, 2), move || started.send(()));
         assert!(left.now_or_never().is_none());
         drop(turn);
-        has_begun.recv().expect_err("work should have been dropped");
+        has_started
+            .recv()
+            .expect_err("work should have been dropped");
     }
 }

@@ -62,11 +62,11 @@ async fn longest_put(server: &Server, long: impl Future<Output = ()>) -> Duratio
     let puts = tokio::spawn(async move {
         let mut longest = Duration::ZERO;
         while !*has_ended.borrow() {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             kv.put(put("other".into()))
                 .await
                 .expect("put should succeed");
-            longest = longest.max(begun.elapsed());
+            longest = longest.max(started_at.elapsed());
         }
         longest
     });
@@ -109,8 +109,8 @@ fn hanging_collector_does_not_delay_shutdown() {
         let written = server.kv().await.put(put("key".into())).await;
         written.expect("put should succeed");
         let _held = silent.accept().await.expect("exporter should connect");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         server.stop();
-        assert!(begun.elapsed() < Duration::from_secs(5));
+        assert!(started_at.elapsed() < Duration::from_secs(5));
     });
 }

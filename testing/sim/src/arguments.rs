@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     pub(crate) keep_going: bool,
     /// Duration of the fault phase, in simulated milliseconds
     #[arg(long, default_value_t = 12_000)]
-    rough_ms: u64,
+    fault_ms: u64,
     /// Perform a rolling upgrade between two versions during the faults
     #[arg(long)]
     upgrade: bool,
@@ -86,7 +86,7 @@ impl Arguments {
         Options {
             replicas: self.replicas,
             faults: faults.unwrap_or_else(|text| wrong(text).exit()),
-            rough_ms: self.rough_ms,
+            fault_ms: self.fault_ms,
             trace: self.trace,
             record: self.record.is_some(),
             upgrade: self.upgrade,
@@ -97,14 +97,14 @@ impl Arguments {
     /// Returns a command that reproduces the run of `seed` with `options`.
     pub(crate) fn command_of(&self, seed: u64, options: &Options) -> String {
         let Options {
-            faults, rough_ms, ..
+            faults, fault_ms, ..
         } = options;
         let mut command =
             format!("cargo run -p littleraft-sim --release -- --start {seed} --seeds 1");
         if let Some((low, high)) = self.replicas {
             let _ = write!(command, " --replicas {low}..{high}");
         }
-        let _ = write!(command, " --faults {faults} --rough-ms {rough_ms}");
+        let _ = write!(command, " --faults {faults} --fault-ms {fault_ms}");
         if options.upgrade {
             command.push_str(" --upgrade");
         }
@@ -152,7 +152,7 @@ mod tests {
         options.faults = "kill,all-lose-power"
             .parse()
             .expect("fault names should be valid");
-        options.rough_ms = 5_333;
+        options.fault_ms = 5_333;
         let again = repeated(&arguments.command_of(7, &options));
         assert_eq!((again.range(), again.options()), (7..8, options));
     }

@@ -47,12 +47,12 @@ fn summary_is_independent_of_job_count() {
 #[test]
 fn recording_file_matches_the_run() {
     let file = format!("{}/run-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-    last_line(&["--start", "7", "--rough-ms", "2000", "--record", &file]);
+    last_line(&["--start", "7", "--fault-ms", "2000", "--record", &file]);
     let written = simulated::read(file.as_ref()).expect("recording should be readable");
 
     let mut simulation =
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
-    simulation.options.rough_ms = 2_000;
+    simulation.options.fault_ms = 2_000;
     simulation.options.record = true;
     let events = |records| {
         format!(

@@ -60,13 +60,13 @@ impl Storage for PausingStorage {
 }
 
 fn poll_status(replica: &Replica<Histogram>, condition: impl Fn(&Status) -> bool) -> Status {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let status = replica.status();
         if condition(&status) {
             return status;
         }
-        assert!(begun.elapsed() < TIMEOUT, "timed out: {status:?}");
+        assert!(started_at.elapsed() < TIMEOUT, "timed out: {status:?}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -75,13 +75,13 @@ def restore_twice(scene, moment):
 
 with Scene() as scene:
     cluster = Cluster(scene, "old", URL, ["--archive-snapshot-interval=5s"])
-    begun, load = time.time(), Load(cluster, rate=500)
+    started_at, load = time.time(), Load(cluster, rate=500)
     kill_writers(cluster)
     ended = time.time()
     lacks = kill_all(scene, cluster, load)
     print(f"{len(load.writes)} writes, {KILLS} kills; after all members were killed, the archive was missing the last {lacks:.2f} s", flush=True)
     assert lacks <= 1
-    moments = [random.uniform(begun, ended) for _ in range(MOMENTS)]
+    moments = [random.uniform(started_at, ended) for _ in range(MOMENTS)]
     with ThreadPoolExecutor(2) as threads:
         list(threads.map(lambda moment: check_moment(scene, cluster, load.writes, moment), moments))
     print(f"all {MOMENTS} points in time have the expected keys", flush=True)

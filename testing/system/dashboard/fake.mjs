@@ -5,7 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { frameAt, past, recording, story, termAfter } from './group.mjs';
 
-const web = new URL('../../../server/page/web/', import.meta.url);
+const web = new URL('../../../server/dashboard/web/', import.meta.url);
 const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml', json: 'application/json' };
 const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'";
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 globalThis.document = {};
-const { languages } = await import('../../../server/page/web/words.js');
+const { languages } = await import('../../../server/dashboard/web/words.js');
 
 const keysOf = (value, path = '') => (typeof value === 'object' ? Object.entries(value).flatMap(([key, inner]) => keysOf(inner, `${path}.${key}`)) : [`${path}: ${typeof value}`]);
 

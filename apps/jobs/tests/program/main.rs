@@ -1,6 +1,6 @@
 //! End-to-end tests of the `jobs` binary. They share one test binary in order to run concurrently.
 
-#[path = "../../../group/tests/common/mod.rs"]
+#[path = "../../../common/tests/common/mod.rs"]
 mod common;
 
 mod archive;

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use crate::common::archived::{Archived, eventually};
 use crate::common::program::{Program, free_address};
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
-use apps_group::Connector;
+use apps_common::Connector;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
 const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";

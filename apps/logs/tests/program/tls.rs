@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::common::archived::{Archived, eventually};
 use crate::common::tls;
-use apps_group::Connector;
+use apps_common::Connector;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_logs");
 

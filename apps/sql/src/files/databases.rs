@@ -141,15 +141,15 @@ impl Databases {
         // Use weak references, so that a database that is deleted during a long verification pass
         // can be removed before the pass ends.
         for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let Some(database) = database.upgrade().filter(|candidate| is_due(candidate)) else {
                 continue;
             };
             if let Err(error) = verify(&database) {
-                apps_group::log!("cannot read database {}: {error}", database.name);
+                apps_common::log!("cannot read database {}: {error}", database.name);
             }
             drop(database);
-            thread::sleep(begun.elapsed() * PAUSE_FACTOR);
+            thread::sleep(started_at.elapsed() * PAUSE_FACTOR);
         }
     }
 

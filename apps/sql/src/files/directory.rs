@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use apps_group::REPLAY;
+use apps_common::REPLAY;
 use tempfile::NamedTempFile;
 
 /// The subdirectory that holds the database files.

@@ -105,7 +105,7 @@ impl StoredFile {
             other => return other,
         };
         if self.corruption.set(finding.clone()).is_ok() {
-            apps_group::log!("database {} is corrupt: {finding}", self.name.database);
+            apps_common::log!("database {} is corrupt: {finding}", self.name.database);
             self.on_corruption.notify_one();
         }
         Err(PagesError::Corrupt(finding))
@@ -122,7 +122,7 @@ impl StoredFile {
         for path in ["-wal", "-shm", ""].map(|suffix| aux_path(&self.path, suffix)) {
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    apps_group::log!("cannot remove {}: {error}", path.display());
+                    apps_common::log!("cannot remove {}: {error}", path.display());
                 }
                 _ => {}
             }

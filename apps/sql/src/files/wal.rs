@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use apps_group::LogThrottle;
+use apps_common::LogThrottle;
 use rusqlite::Connection;
 
 use crate::files::directory::aux_path;

@@ -73,7 +73,7 @@ impl WriteQueue {
                 Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
                     thread::sleep(Duration::from_millis(1));
                 }
-                begun => return begun,
+                started_at => return started_at,
             }
         }
     }

@@ -122,10 +122,12 @@ async fn answer(
         caller: Arc::downgrade(&waiting),
         origin: origin.unwrap_or_default(),
     });
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         match attempt(api, database, &call, origin.is_none()).await {
-            Err(failure) if failure.code == "DATABASE_DAMAGED" && begun.elapsed() < REPAIR.0 => {
+            Err(failure)
+                if failure.code == "DATABASE_DAMAGED" && started_at.elapsed() < REPAIR.0 =>
+            {
                 sleep(REPAIR.1).await;
             }
             outcome => return outcome.map(json),

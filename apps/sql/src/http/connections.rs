@@ -1,6 +1,6 @@
 //! Client connections.
 
-use apps_group::{Acceptor, Port, serve_http};
+use apps_common::{Acceptor, Port, serve_http};
 use axum::Router;
 
 /// The maximum size of the request headers in bytes.

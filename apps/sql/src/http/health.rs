@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use apps_group::{NotReady, probe_readiness};
+use apps_common::{NotReady, probe_readiness};
 use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use apps_group::ReplicaOptions;
+use apps_common::ReplicaOptions;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use apps_group::Scrape;
+use apps_common::Scrape;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use prometheus::{GaugeVec, IntCounterVec, Opts};

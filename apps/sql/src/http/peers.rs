@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::{Connector, HTTP_TIMEOUT, propose_options};
+use apps_common::{Connector, HTTP_TIMEOUT, propose_options};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};

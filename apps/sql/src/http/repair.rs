@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_group::LogThrottle;
+use apps_common::LogThrottle;
 use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
@@ -130,7 +130,7 @@ async fn repair(api: &Arc<Api>, database: &Arc<Database>) -> bool {
         });
         match outcome.await.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(()) => {
-                apps_group::log!("repaired database {name} from replica {other}");
+                apps_common::log!("repaired database {name} from replica {other}");
                 return true;
             }
             Err(error) => reasons += &format!("; replica {other}: {error}"),

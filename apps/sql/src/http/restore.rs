@@ -19,7 +19,7 @@ use crate::http::calls::parse;
 use crate::http::file::check_room;
 use crate::http::namespaces::SPARE_BYTES;
 use crate::http::{Api, names, upload};
-use crate::past::ArchivedDatabase;
+use crate::point_in_time::ArchivedDatabase;
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
@@ -110,7 +110,7 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<ArchivedDataba
              another host and upload the file";
         return Err(Failure::new("SQLITE_FULL", text));
     }
-    apps_group::log!(
+    apps_common::log!(
         "replaying the archive up to {} for database {name}",
         time::Utc(at)
     );

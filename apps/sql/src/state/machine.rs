@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use apps_group::{DiskSpace, unix_nanos};
+use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::cluster::ReplicaId;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use apps_group::Recoverable;
+use apps_common::Recoverable;
 use little_raft::raw::{DurableStateMachine, Position};
 
 use crate::state::machine::Machine;

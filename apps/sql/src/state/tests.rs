@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use apps_group::Restorable;
+use apps_common::Restorable;
 use little_raft::Context;
 use little_raft::raw::{Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine};
 use rusqlite::Connection;

@@ -123,9 +123,9 @@ impl Replacement {
 /// Waits for this replica to catch up, because it may still be writing the new database, and
 /// returns whether the database then has the given checksum.
 fn was_applied(service: &Service, database: &Database, checksum: u64) -> bool {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     // A repair cannot reopen the state machine until the caller releases the database's file.
-    let may_wait = || database.check_current().is_ok() && begun.elapsed() < TIMEOUT;
+    let may_wait = || database.check_current().is_ok() && started_at.elapsed() < TIMEOUT;
     while service.catch_up().is_err() && may_wait() {}
     let record = service.record(database);
     record.is_ok_and(|current| current.stamp.checksum == checksum)

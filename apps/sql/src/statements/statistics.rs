@@ -31,11 +31,11 @@ pub struct SlowStatement {
 impl Statistics {
     /// Runs a statement and records its duration.
     pub fn measure<T>(&self, sql: &str, run: impl FnOnce() -> T) -> T {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let result = run();
         self.count.fetch_add(1, Ordering::Relaxed);
         let sql = &sql[..sql.floor_char_boundary(SLOWEST.1)];
-        self.note(sql, begun.elapsed().as_secs_f64());
+        self.note(sql, started_at.elapsed().as_secs_f64());
         result
     }
 

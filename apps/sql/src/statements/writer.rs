@@ -234,7 +234,7 @@ impl Writer {
     }
 
     fn run_calls(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
-        let (queue, begun) = (&self.database.traffic.writes, Instant::now());
+        let (queue, started_at) = (&self.database.traffic.writes, Instant::now());
         let mut next = queue.next_if(|_| true);
         shared.is_alone = next.as_ref().is_some_and(|queued| queued.is_alone) || queue.count() == 0;
         while let Some(waiting) = next {
@@ -243,7 +243,10 @@ impl Writer {
                 Ok(answer) => group.stayed.push((waiting, answer)),
                 Err(exit) => group.left.push((waiting, exit)),
             }
-            if shared.is_alone || shared.connection.is_autocommit() || begun.elapsed() > JOINING {
+            if shared.is_alone
+                || shared.connection.is_autocommit()
+                || started_at.elapsed() > JOINING
+            {
                 return;
             }
             next = queue.next_if(|queued| !queued.is_alone && queued.call.origin.term == term);

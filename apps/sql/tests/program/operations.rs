@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use crate::common::archived::{Archived, eventually};
 use crate::common::program::Program;
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
-use apps_group::Connector;
+use apps_common::Connector;
 
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
 const BODY: &str =

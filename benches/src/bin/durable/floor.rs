@@ -179,16 +179,16 @@ fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 
     let mut offset = 0;
     let until = Instant::now() + time;
     while Instant::now() < until {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         stream.write_all(&message)?;
         stream.read_exact(&mut message)?;
         let between = Instant::now();
         file.write_all_at(&page, offset)?;
         file.sync_data()?;
         let ended = Instant::now();
-        trips.push(micros(between - begun));
+        trips.push(micros(between - started_at));
         flushes.push(micros(ended - between));
-        boths.push(micros(ended - begun));
+        boths.push(micros(ended - started_at));
         offset = (offset + WRITE_BYTES as u64) % FILE_BYTES;
     }
     Ok([median(trips), median(flushes), median(boths)])

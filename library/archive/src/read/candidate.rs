@@ -28,7 +28,7 @@ pub(crate) struct Choice {
     pub from: Candidate,
     pub snapshot: SnapshotName,
     /// The timeline whose starting point was requested.
-    pub begun: Option<Timeline>,
+    pub started_timeline: Option<Timeline>,
     /// The cluster time at which the replay ends, if the target is a time.
     pub time: Option<u64>,
 }
@@ -90,7 +90,7 @@ impl Candidate {
         Ok(Choice {
             from: self.clone(),
             snapshot: snapshot.ok_or_else(missing)?,
-            begun: None,
+            started_timeline: None,
             time,
         })
     }

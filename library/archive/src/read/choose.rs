@@ -97,11 +97,11 @@ impl Archive {
         }
     }
 
-    fn origin(&self, begun: &Timeline) -> Result<Choice> {
-        let origin = begun
+    fn origin(&self, started_timeline: &Timeline) -> Result<Choice> {
+        let origin = started_timeline
             .origin
             .as_ref()
-            .ok_or(ArchiveError::NotRestored(begun.id))?;
+            .ok_or(ArchiveError::NotRestored(started_timeline.id))?;
         let from = self.candidate(origin.timeline)?;
         let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
         let gone = || {
@@ -112,7 +112,7 @@ impl Archive {
         Ok(Choice {
             from: from.ok_or_else(gone)?,
             snapshot: origin.snapshot,
-            begun: Some(begun.clone()),
+            started_timeline: Some(started_timeline.clone()),
             time: None,
         })
     }

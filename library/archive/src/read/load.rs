@@ -45,7 +45,8 @@ impl Bucket {
     ) -> Result<(Replay<M>, SegmentName)> {
         let object = snapshot.path(timeline);
         let manifest: Manifest = self.read(&object)?;
-        let stream = Parts::new(self.clone(), timeline, manifest.begun).download(manifest.parts);
+        let stream =
+            Parts::new(self.clone(), timeline, manifest.started_at).download(manifest.parts);
         let replay = Replay::begin(machine, manifest.position, stream).map_err(|error| {
             // Return download errors unchanged.
             let download = error.downcast();

@@ -25,7 +25,7 @@ pub struct PastState<M> {
     pub(crate) snapshot: SnapshotName,
     pub(super) clock: WallClock,
     /// The timeline that starts at this point, if the recovery target was the start of a timeline.
-    pub(super) begun: Option<Timeline>,
+    pub(super) started_timeline: Option<Timeline>,
     pub(super) bucket: Bucket,
 }
 
@@ -87,16 +87,16 @@ impl<M: RawStateMachine> PastState<M> {
     /// - This state is the starting point of a timeline for different members.
     pub fn branch(&self, member: &Restoration, revision: u64, headroom: u64) -> Result<Branch> {
         let members = member.members_hash();
-        match &self.begun {
-            Some(begun)
-                if begun
+        match &self.started_timeline {
+            Some(started_timeline)
+                if started_timeline
                     .origin
                     .as_ref()
                     .is_some_and(|origin| origin.members == members) =>
             {
-                Ok(begun.branch())
+                Ok(started_timeline.branch())
             }
-            Some(begun) => Err(ArchiveError::OtherMembers(begun.id)),
+            Some(started_timeline) => Err(ArchiveError::OtherMembers(started_timeline.id)),
             None => {
                 let origin = Origin {
                     timeline: self.timeline,

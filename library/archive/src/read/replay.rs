@@ -51,10 +51,12 @@ impl Archive {
         let Choice {
             from,
             snapshot,
-            begun,
+            started_timeline,
             time,
         } = self.choose(&wanted)?;
-        let origin = begun.as_ref().and_then(|timeline| timeline.origin.as_ref());
+        let origin = started_timeline
+            .as_ref()
+            .and_then(|timeline| timeline.origin.as_ref());
         let goal = match (wanted, origin, time) {
             (_, Some(origin), _) => Goal::Index(origin.index),
             (_, _, Some(time)) => Goal::Time(time),
@@ -96,7 +98,7 @@ impl Archive {
             replay,
             snapshot,
             clock: from.clock,
-            begun,
+            started_timeline,
             bucket: self.bucket.clone(),
         })
     }

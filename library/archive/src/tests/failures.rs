@@ -106,9 +106,9 @@ fn hanging_store_does_not_block_stop() {
     member.archiver.drain_timeout = Duration::ZERO;
     store.fail(Fault::Slow);
     member.write("one");
-    let begun = Instant::now();
+    let started_at = Instant::now();
     member.stop();
-    assert!(begun.elapsed() < TIMEOUT);
+    assert!(started_at.elapsed() < TIMEOUT);
 }
 
 #[test]

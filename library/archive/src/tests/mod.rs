@@ -214,9 +214,12 @@ fn compact_log(replica: &Replica<List>) {
 
 #[track_caller]
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
 }

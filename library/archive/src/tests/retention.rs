@@ -72,12 +72,16 @@ fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
             .is_ok_and(|age| age > retention + QUICK.max_lag * 5)
     });
 
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let _successor = start(&archive, SHORT);
     until("the timeline to be pruned", || {
         replay(&archive, RecoveryTarget::At(died)).is_err()
     });
-    assert!(begun.elapsed() >= retention, "{:?}", begun.elapsed());
+    assert!(
+        started_at.elapsed() >= retention,
+        "{:?}",
+        started_at.elapsed()
+    );
     let timeline = archive.contents().expect("listing should succeed").0[0]
         .id
         .to_string();

@@ -170,7 +170,7 @@ impl Simulated {
         let manifest = Manifest {
             position: self.end.last.0,
             first,
-            begun: time,
+            started_at: time,
             parts,
         };
         let name = SnapshotName {

@@ -1,7 +1,7 @@
 //! Entries that the cluster skips after they were archived.
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipNotes;
+use little_raft::internals::SkipMarkers;
 use little_raft_tools::skip::skip_entry;
 
 use super::*;
@@ -22,7 +22,7 @@ fn restore_omits_archived_entry_that_was_skipped_later() {
     member.stop();
 
     // The state machine fails at the entry after a restart, and an operator skips the entry.
-    let notes = SkipNotes::new(dir.path());
+    let notes = SkipMarkers::new(dir.path());
     notes.add_failed(poison).expect("note should be written");
     skip_entry(dir.path(), poison).expect("entry should be marked");
     let member = start();

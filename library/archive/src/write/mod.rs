@@ -172,11 +172,11 @@ impl<M: RawStateMachine> Archiver<M> {
     /// Waits until all writes that have been acknowledged so far can be restored. Returns `false`
     /// if `timeout` expires or this replica is not the leader.
     pub fn flush(&self, timeout: Duration) -> bool {
-        let (now, begun) = (cluster_time(&self.replica), Instant::now());
+        let (now, started_at) = (cluster_time(&self.replica), Instant::now());
         let applied = self.replica.status().applied;
         self.progress.want(now);
         while !self.progress.has(now, applied) {
-            if begun.elapsed() >= timeout || !leads(&self.replica) {
+            if started_at.elapsed() >= timeout || !leads(&self.replica) {
                 return false;
             }
             self.progress.wake_up();
@@ -197,8 +197,8 @@ impl<M: RawStateMachine> Archiver<M> {
         self.flush(FLUSH_TIMEOUT);
         self.stopping.cancel();
         self.task.wake();
-        let begun = Instant::now();
-        while !self.task.is_finished() && begun.elapsed() < self.drain_timeout {
+        let started_at = Instant::now();
+        while !self.task.is_finished() && started_at.elapsed() < self.drain_timeout {
             thread::sleep(POLL_INTERVAL / 5);
         }
         if !self.task.is_finished() || (led && !self.progress.has(0, applied)) {
@@ -276,20 +276,20 @@ impl<M: RawStateMachine> Job<M> {
         let writer = Writer::take_over(self, former)?;
         let writer = former.insert(writer);
         while self.is_writing() {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let has_caught_up = writer.step()?;
             backoff.reset();
             if has_caught_up {
-                self.await_next_step(writer, begun)?;
+                self.await_next_step(writer, started_at)?;
             }
         }
         Ok(())
     }
 
-    /// Sleeps until one interval after `begun`, and samples the clock in the meantime.
-    fn await_next_step(&self, writer: &mut Writer<'_, M>, begun: Instant) -> Result<()> {
+    /// Sleeps until one interval after `started_at`, and samples the clock in the meantime.
+    fn await_next_step(&self, writer: &mut Writer<'_, M>, started_at: Instant) -> Result<()> {
         loop {
-            let rest = self.interval().saturating_sub(begun.elapsed());
+            let rest = self.interval().saturating_sub(started_at.elapsed());
             let slept = Instant::now();
             self.sleep(rest.min(CLOCK_INTERVAL), || self.progress.take_wake_up());
             if rest <= CLOCK_INTERVAL || slept.elapsed() < CLOCK_INTERVAL {
@@ -302,9 +302,13 @@ impl<M: RawStateMachine> Job<M> {
     /// Sleeps until `duration` has elapsed, `is_over` returns `true`, or this replica stops writing
     /// the archive.
     fn sleep(&self, duration: Duration, is_over: impl Fn() -> bool) {
-        let begun = Instant::now();
-        while begun.elapsed() < duration && self.is_writing() && !is_over() {
-            thread::park_timeout(duration.saturating_sub(begun.elapsed()).min(POLL_INTERVAL));
+        let started_at = Instant::now();
+        while started_at.elapsed() < duration && self.is_writing() && !is_over() {
+            thread::park_timeout(
+                duration
+                    .saturating_sub(started_at.elapsed())
+                    .min(POLL_INTERVAL),
+            );
         }
     }
 

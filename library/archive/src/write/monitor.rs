@@ -94,9 +94,9 @@ impl<M: RawStateMachine> Monitor<M> {
 
     /// Sleeps for one interval. Returns `false` if the task is canceled.
     fn sleep(&self) -> bool {
-        let begun = Instant::now();
-        while begun.elapsed() < self.interval && !self.bucket.cancel.is_cancelled() {
-            thread::park_timeout(self.interval.saturating_sub(begun.elapsed()));
+        let started_at = Instant::now();
+        while started_at.elapsed() < self.interval && !self.bucket.cancel.is_cancelled() {
+            thread::park_timeout(self.interval.saturating_sub(started_at.elapsed()));
         }
         !self.bucket.cancel.is_cancelled()
     }

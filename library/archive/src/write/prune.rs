@@ -71,19 +71,22 @@ fn prune_own(bucket: &Bucket, timeline: TimelineId, now: u64, retention: u64) ->
         bucket.verify_snapshot(timeline, kept)?
     };
     bucket.delete(old.iter().map(|snapshot| snapshot.path(timeline)))?;
-    remove_before(bucket, timeline, kept.begun, kept.first)
+    remove_before(bucket, timeline, kept.started_at, kept.first)
 }
 
-/// Deletes the parts of snapshots that were started before `begun`, and the segments and clock
+/// Deletes the parts of snapshots that were started before `started_at`, and the segments and clock
 /// samples before `first`.
 fn remove_before(
     bucket: &Bucket,
     timeline: TimelineId,
-    begun: u64,
+    started_at: u64,
     first: SegmentName,
 ) -> Result<()> {
     let dirs = bucket.dirs(&timeline.parts())?;
-    for dir in dirs.iter().filter(|name| **name < timeline.parts_of(begun)) {
+    for dir in dirs
+        .iter()
+        .filter(|name| **name < timeline.parts_of(started_at))
+    {
         bucket.delete_dir(dir)?;
     }
     // Keep the last sample before the first segment, because it records the clock offset at the

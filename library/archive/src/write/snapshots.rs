@@ -164,13 +164,13 @@ impl<M: RawStateMachine> Job<M> {
         let snapshot = exported
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
-        let (position, begun) = (snapshot.position, cluster_time(&self.replica));
+        let (position, started_at) = (snapshot.position, cluster_time(&self.replica));
         let upload = move |bucket| {
-            let parts = Parts::new(bucket, timeline, begun).upload(snapshot)?;
+            let parts = Parts::new(bucket, timeline, started_at).upload(snapshot)?;
             Ok(Manifest {
                 position,
                 first,
-                begun,
+                started_at,
                 parts,
             })
         };

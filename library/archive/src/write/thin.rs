@@ -60,7 +60,7 @@ fn delete_reachable(
         }
         let manifest: Manifest = bucket.read(&snapshot.path(timeline))?;
         bucket.delete([snapshot.path(timeline)])?;
-        bucket.delete_dir(&timeline.parts_of(manifest.begun))?;
+        bucket.delete_dir(&timeline.parts_of(manifest.started_at))?;
     }
     Ok(())
 }

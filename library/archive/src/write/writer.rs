@@ -94,7 +94,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     /// Performs all work that is due. Returns whether the chain has caught up.
     pub fn step(&mut self) -> Result<bool> {
-        let (job, now, begun) = (self.job, cluster_time(&self.job.replica), Instant::now());
+        let (job, now, started_at) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
         if let Some(findings) = self.maintenance.advance(job, &self.end)? {
@@ -106,7 +106,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.snapshots.publish(job, self.timeline.id, &self.end)?;
         self.publish_progress();
         if has_caught_up && self.snapshots.newest.is_some() {
-            job.progress.is_up_to_date(now, begun);
+            job.progress.is_up_to_date(now, started_at);
         }
         Ok(has_caught_up)
     }

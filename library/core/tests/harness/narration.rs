@@ -5,7 +5,7 @@ use little_raft_core::{
     ChangeError, Entry, EntryKind, Member, Position, RaftEvent, Rejection, Role, State, StepDown,
     VoteRejection,
 };
-use little_raft_page::frame::{self, Kind, MemberRole, Text};
+use little_raft_dashboard::frame::{self, Kind, MemberRole, Text};
 
 use super::recorder::name;
 

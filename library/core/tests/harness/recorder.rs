@@ -4,7 +4,7 @@
 //! flight or a note is displayed, so that the viewer can follow every step.
 
 use little_raft_core::Message;
-use little_raft_page::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
+use little_raft_dashboard::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
 
 use super::machine::Machine;
 use super::narration;

@@ -10,7 +10,7 @@ use super::Engine;
 use crate::after;
 use crate::error::{MembersError, ProposeError, ReadError, TransferError};
 use crate::inputs::TransferRequest;
-use crate::pending::{Answer, Wait};
+use crate::pending::{Responder, Wait};
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::completions::Completions;
@@ -106,7 +106,7 @@ impl<M: RawStateMachine> Engine<M> {
         &mut self,
         now: Now,
         query: Bytes,
-        answer: Answer<Bytes, ReadError>,
+        answer: Responder<Bytes, ReadError>,
     ) {
         let bytes_max = self.config.proposals_bytes_max;
         if !self.queries.has_room_for(&query, bytes_max) {
@@ -132,7 +132,7 @@ impl<M: RawStateMachine> Engine<M> {
         if changes.is_empty() {
             return;
         }
-        let (answer, _nobody_waits) = Answer::new();
+        let (answer, _nobody_waits) = Responder::new();
         let request = ChangeRequest {
             changes,
             // Several followers may propose the leader's address.

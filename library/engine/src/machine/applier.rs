@@ -19,7 +19,7 @@ use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
 use crate::machine::versions::Versions;
-use crate::pending::Answer;
+use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::outcome::{ProposalResult, Waiter};
 use crate::requests::reads::ReadTask;
@@ -54,7 +54,7 @@ pub struct Applier<M: RawStateMachine> {
     snapshot_error: Option<Arc<str>>,
     trace: Option<Box<dyn ApplyTrace>>,
     /// Pending snapshot requests, each with the index that the snapshot must cover.
-    asked: Vec<(u64, Answer<u64, ReadError>)>,
+    asked: Vec<(u64, Responder<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
     newest: Option<SnapshotMeta>,
     /// The total size of applied entries, in bytes, at which the next snapshot is taken.
@@ -124,7 +124,7 @@ pub enum ApplyWork<M: RawStateMachine> {
     /// snapshot is available, the channel's sender is dropped.
     Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
-    Snapshot(Answer<u64, ReadError>),
+    Snapshot(Responder<u64, ReadError>),
     /// Store the state so that it replaces corrupt data up to the given index: take a new snapshot,
     /// or report the durable index of a durable state machine.
     Persist(u64),

@@ -84,16 +84,16 @@ mod tests {
     /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the
     /// start.
     fn times(offset: i64, seconds: u64) -> Vec<u64> {
-        let begun = Now {
+        let started_at = Now {
             monotonic: 5,
             wall: 100 * HOUR,
         };
-        let mut clock = ClusterClock::new(begun, 0);
+        let mut clock = ClusterClock::new(started_at, 0);
         let after = |second: u64| Now {
-            monotonic: begun.monotonic + second * SECOND,
-            wall: (begun.wall + second * SECOND).saturating_add_signed(offset),
+            monotonic: started_at.monotonic + second * SECOND,
+            wall: (started_at.wall + second * SECOND).saturating_add_signed(offset),
         };
-        let times = (1..=seconds).map(|second| clock.tick(after(second)).wall - begun.wall);
+        let times = (1..=seconds).map(|second| clock.tick(after(second)).wall - started_at.wall);
         times.collect()
     }
 

@@ -64,16 +64,16 @@ impl Deadlines {
 mod tests {
     use super::*;
     use crate::error::ProposeError;
-    use crate::pending::{Answer, Wait};
+    use crate::pending::{Responder, Wait};
 
     #[test]
     fn completed_requests_are_pruned() {
         let mut deadlines = Deadlines::default();
-        let (open, pending) = Answer::<u8, ProposeError>::new();
+        let (open, pending) = Responder::<u8, ProposeError>::new();
         deadlines.add(7, open.expirable());
         open.set_timeout_error(ProposeError::NoLeader);
         for deadline in 10..10_000 {
-            let (answer, pending) = Answer::<u8, ProposeError>::new();
+            let (answer, pending) = Responder::<u8, ProposeError>::new();
             deadlines.add(deadline, answer.expirable());
             answer.send(Ok(1));
             assert_eq!(pending.wait(), Ok(1));
@@ -91,7 +91,7 @@ mod tests {
         let mut deadlines = Deadlines::default();
         let mut open = Vec::new();
         for number in 0..1000 {
-            let (answer, pending) = Answer::<u8, ProposeError>::new();
+            let (answer, pending) = Responder::<u8, ProposeError>::new();
             deadlines.add(7, answer.expirable());
             if number % 100 == 0 {
                 open.push((answer, pending));

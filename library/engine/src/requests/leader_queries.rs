@@ -9,7 +9,7 @@ use little_raft_core::{Input, LeaderQuery, Now};
 use crate::after;
 use crate::error::ReadError;
 use crate::flight_recorder::RecordedRaft;
-use crate::pending::{Answer, Wait};
+use crate::pending::{Responder, Wait};
 use crate::requests::completions::Completions;
 
 /// The maximum number of pending queries from local callers.
@@ -19,7 +19,7 @@ const COUNT_MAX: usize = 1 << 14;
 #[derive(Default)]
 pub struct LeaderQueries {
     /// The queries from local callers, by number.
-    asked: BTreeMap<u64, (Bytes, Answer<Bytes, ReadError>)>,
+    asked: BTreeMap<u64, (Bytes, Responder<Bytes, ReadError>)>,
     /// Their total size in bytes.
     bytes: usize,
     /// The time at which to resend the unanswered queries. A query or its response can be lost even
@@ -45,7 +45,7 @@ impl LeaderQueries {
         raft: &mut RecordedRaft,
         number: u64,
         query: Bytes,
-        answer: Answer<Bytes, ReadError>,
+        answer: Responder<Bytes, ReadError>,
     ) {
         if self.asked.is_empty() {
             self.repeat_at = after(now, raft.election_timeout());

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::error::ProposeError;
-use crate::pending::{Answer, Wait};
+use crate::pending::{Responder, Wait};
 use crate::proposal::Committed;
 use crate::session::Session;
 
@@ -22,11 +22,11 @@ pub type ProposalResult<R> = Result<Outcome<R>, ProposeError>;
 /// A caller that waits for the outcome of a proposal.
 pub enum Waiter<R> {
     /// Waits for a command's response.
-    Response(Answer<R, ProposeError>),
+    Response(Responder<R, ProposeError>),
     /// Waits for a command's response and its index.
-    Committed(Answer<Committed<R>, ProposeError>),
+    Committed(Responder<Committed<R>, ProposeError>),
     /// Waits for a new session.
-    Session(Answer<Session, ProposeError>),
+    Session(Responder<Session, ProposeError>),
 }
 
 impl<R> Waiter<R> {

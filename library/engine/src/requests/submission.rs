@@ -6,7 +6,7 @@ use bytes::Bytes;
 use little_raft_core::EntryKind;
 
 use crate::error::ProposeError;
-use crate::pending::Answer;
+use crate::pending::Responder;
 use crate::requests::outcome::Waiter;
 use crate::stopwatch::Stopwatch;
 
@@ -37,7 +37,7 @@ pub struct Submission<R> {
 
 impl<R> Submission<R> {
     /// Creates a submission for a state machine command.
-    pub fn command(payload: Bytes, answer: Answer<R, ProposeError>) -> Self {
+    pub fn command(payload: Bytes, answer: Responder<R, ProposeError>) -> Self {
         Self::new(EntryKind::Command, payload, Waiter::Response(answer))
     }
 

@@ -46,11 +46,15 @@ mod tests {
     #[test]
     fn minimum_per_second_is_reported() {
         let (mut trips, to) = (RoundTrips::default(), ReplicaId(2));
-        let begun = 5 * PERIOD;
-        assert_eq!(trips.add(begun, to, begun - 700), None);
-        assert_eq!(trips.add(begun + 1_000, to, begun + 800), None);
-        assert_eq!(trips.add(begun + 2_000, to, begun + 9_000), None, "forged");
-        let end = begun + PERIOD;
+        let started_at = 5 * PERIOD;
+        assert_eq!(trips.add(started_at, to, started_at - 700), None);
+        assert_eq!(trips.add(started_at + 1_000, to, started_at + 800), None);
+        assert_eq!(
+            trips.add(started_at + 2_000, to, started_at + 9_000),
+            None,
+            "forged"
+        );
+        let end = started_at + PERIOD;
         let shortest = Some(Duration::from_nanos(200));
         assert_eq!(trips.add(end, to, end - 900), shortest);
         assert_eq!(

@@ -126,7 +126,7 @@ impl Node {
     }
 
     pub(super) fn propose(&mut self) -> Pending<(), ProposeError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let submission = Submission::command(Bytes::new(), answer);
         self.inbox.push(EngineInput::Propose(submission));
         pending
@@ -144,7 +144,7 @@ impl Node {
             expecting: None,
             within: FOREVER,
             awaits_voters: false,
-            answer: Answer::new().0,
+            answer: Responder::new().0,
         };
         self.inbox.push(EngineInput::ChangeMembers(request.into()));
     }

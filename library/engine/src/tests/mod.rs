@@ -21,7 +21,7 @@ use little_raft_core::{
 use super::*;
 use crate::error::{ProposeError, ReadError, StopReason, UnknownCause};
 use crate::memory_storage::MemoryStorage;
-use crate::pending::{Answer, Pending};
+use crate::pending::{Pending, Responder};
 use crate::raw::RawStateMachine;
 use crate::storage::Storage;
 
@@ -144,8 +144,8 @@ fn uncommitted_proposal_times_out_as_unknown() {
         wall: 0,
     };
     lead(&mut engine, now);
-    let (command, applied) = Answer::new();
-    let (session, registered) = Answer::new();
+    let (command, applied) = Responder::new();
+    let (session, registered) = Responder::new();
     for (kind, waiter) in [
         (EntryKind::Command, Waiter::Response(command)),
         (EntryKind::Session, Waiter::Session(session)),
@@ -194,7 +194,7 @@ fn new_leader_continues_the_cluster_time() {
 
     let now = at(engine.deadline().unwrap());
     lead(&mut engine, now);
-    let (answer, _pending) = Answer::new();
+    let (answer, _pending) = Responder::new();
     let proposal = Submission::command(bytes::Bytes::new(), answer);
     engine.step(now, EngineInput::Propose(proposal));
     let write = engine
@@ -212,7 +212,7 @@ fn new_leader_continues_the_cluster_time() {
 
 /// Creates a read that returns the applied index.
 fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
-    let (answer, pending) = Answer::new();
+    let (answer, pending) = Responder::new();
     let read_fn = |_: &Nothing, applied| applied;
     (
         Box::new(crate::read::ClosureRead { read_fn, answer }),
@@ -269,7 +269,7 @@ fn reads_beyond_the_limit_are_rejected() {
 #[test]
 fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let ask = |engine: &mut Engine<Nothing>, now: Now| {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         engine.step(now, EngineInput::Query(vec![0; 3_000].into(), answer));
         engine.take_outputs(now).ended.wake_all();
         pending
@@ -548,7 +548,7 @@ fn snapshot_may_overtake_the_applier() {
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
     let saved = crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view });
     saved.expect("writing to memory should succeed");
-    let (answer, pending) = Answer::new();
+    let (answer, pending) = Responder::new();
     let waiter = (2, Waiter::Response(answer));
     let (task, seen) = read();
     for work in [
@@ -627,7 +627,7 @@ fn applied_index_is_published_before_the_response() {
         shared_applied: applier.shared_applied(),
         seen: AtomicU64::new(0),
     });
-    let (answer, pending) = Answer::new();
+    let (answer, pending) = Responder::new();
     let waker = Waker::from(probe.clone());
     let polled = pin!(pending).poll(&mut Context::from_waker(&waker));
     assert!(polled.is_pending());

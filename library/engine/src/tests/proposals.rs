@@ -39,7 +39,7 @@ impl Follower {
     }
 
     fn propose(&mut self, command: &'static str) -> Pending<(), ProposeError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.step(EngineInput::Propose(Submission::command(
             command.into(),
             answer,
@@ -50,7 +50,7 @@ impl Follower {
     /// Proposes a command, and returns a function that reads its stage times in milliseconds.
     fn propose_timed(&mut self, command: &'static str) -> impl Fn() -> [Option<u128>; 4] + use<> {
         let stopwatch = Stopwatch::start(self.now.monotonic);
-        let mut submission = Submission::command(command.into(), Answer::new().0);
+        let mut submission = Submission::command(command.into(), Responder::new().0);
         submission.stopwatch = Some(stopwatch.clone());
         self.step(EngineInput::Propose(submission));
         move || {

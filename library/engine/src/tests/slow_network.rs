@@ -6,7 +6,7 @@ use super::*;
 fn raised_election_timeout_extends_only_default_deadlines() {
     let mut engine = engine(Duration::from_secs(1));
     let requests = [Some(EngineConfig::default().timeout), None].map(|within| {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let mut submission = Submission::command(bytes::Bytes::new(), answer);
         submission.within = within;
         engine.step(START, EngineInput::Propose(submission));

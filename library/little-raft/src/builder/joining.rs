@@ -6,19 +6,19 @@ use little_raft_engine::raw::{Kind, RawStateMachine};
 use super::Builder;
 
 use crate::client::joining::join;
-use crate::client::request::Newcomer;
+use crate::client::request::JoinRequest;
 
 impl<M: RawStateMachine> Builder<M> {
     /// Sends the join request, and returns the id of the cluster.
     pub(super) fn join_cluster(&self) -> Result<u64, StartError> {
-        let newcomer = match (self.bootstrap.wait_to_be_added, self.bootstrap.cluster_id) {
+        let joiner = match (self.bootstrap.wait_to_be_added, self.bootstrap.cluster_id) {
             (true, Some(cluster_id)) => return Ok(cluster_id),
             (true, None) => None,
-            (false, _) => Some(self.newcomer()?),
+            (false, _) => Some(self.joiner()?),
         };
         let addresses = self.configured_addresses();
         let timeout = self.bootstrap.join_timeout;
-        join(&*self.peers().0, &addresses, newcomer.as_ref(), timeout)
+        join(&*self.peers().0, &addresses, joiner.as_ref(), timeout)
     }
 
     /// Returns the addresses to join, followed by those of the other configured members.
@@ -32,7 +32,7 @@ impl<M: RawStateMachine> Builder<M> {
         addresses
     }
 
-    fn newcomer(&self) -> Result<Newcomer, StartError> {
+    fn joiner(&self) -> Result<JoinRequest, StartError> {
         let own = self.members.iter().find(|member| member.id == self.id);
         let address = self.address.as_ref().or(own.map(|own| &own.address));
         let address = address.ok_or(StartError::NoAddress { id: self.id })?;
@@ -44,7 +44,7 @@ impl<M: RawStateMachine> Builder<M> {
             let bound = little_raft_net::Tcp::bind(listen, little_raft_net::Options::default());
             drop(bound.map_err(|error| StartError::Cluster(std::io::Error::other(error)))?);
         }
-        Ok(Newcomer {
+        Ok(JoinRequest {
             cluster: self.bootstrap.cluster_id,
             id: self.id,
             address: address.clone(),

@@ -29,7 +29,7 @@ use self::state_dir::Layout;
 use self::supervisor::Supervisor;
 use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{ForeignPeers, Healing, MemberFileKeeper};
+use crate::heal::{ForeignPeers, Healing, MemberFileWriter};
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
@@ -38,7 +38,7 @@ use crate::random::random;
 use crate::recorder::RecordFiles;
 use crate::replica::Replica;
 use crate::runtime::{AuxWriters, RaftThread, RecordWriter, Runtime, RuntimeSettings};
-use crate::skip::SkipNotes;
+use crate::skip::SkipMarkers;
 use crate::transport::{Cluster, Inbox};
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
@@ -414,9 +414,9 @@ impl<M: RawStateMachine> Builder<M> {
         opened: healing::OpenedStorage,
     ) -> Result<RaftThread<M>, StartError> {
         let record = self.record_writer();
-        let notes = self
+        let markers = self
             .has_data_dir()
-            .then(|| SkipNotes::new(&self.chosen_data_dir()));
+            .then(|| SkipMarkers::new(&self.chosen_data_dir()));
         let (opening, bootstrap, member_file) = opened;
         let identity = opening.identity().clone();
         let is_recovered = bootstrap.cluster != identity.cluster;
@@ -439,13 +439,13 @@ impl<M: RawStateMachine> Builder<M> {
         let discovery = self.discovery(member_file.as_ref());
         let member_file = self.healing.clone().map(|healing| {
             (
-                MemberFileKeeper::new(healing, identity.clone(), member_file),
+                MemberFileWriter::new(healing, identity.clone(), member_file),
                 discovery,
             )
         });
         let aux_writers = AuxWriters {
             record,
-            notes,
+            markers,
             member_file,
         };
         runtime.start(parts, aux_writers, || match self.cluster {

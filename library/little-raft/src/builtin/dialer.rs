@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::{Message, ReplicaId};
 #[cfg(feature = "net")]
-use little_raft_net::{Callers, Options, Tls};
+use little_raft_net::{ConnectionPool, Options, Tls};
 
 use crate::transport::{Cluster, Inbox};
 
@@ -17,14 +17,14 @@ use crate::transport::{Cluster, Inbox};
 #[derive(Default)]
 pub(crate) struct Dialer {
     #[cfg(feature = "net")]
-    callers: Callers,
+    connection_pool: ConnectionPool,
 }
 
 #[cfg(feature = "net")]
 impl Dialer {
     pub(crate) fn new(tls: Option<Tls>) -> Self {
-        let callers = Callers::new(tls);
-        Self { callers }
+        let connection_pool = ConnectionPool::new(tls);
+        Self { connection_pool }
     }
 }
 
@@ -44,6 +44,6 @@ impl Cluster for Dialer {
 
     #[cfg(feature = "net")]
     fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        self.callers.request(address, &request, timeout)
+        self.connection_pool.request(address, &request, timeout)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::{Identity, Member, Message, ReplicaId};
 use little_raft_net::{
-    Callers, Handler, Hello, Listener, Options, Reason, Refusal, Side, Tcp, Tls,
+    ConnectionPool, Handler, Hello, Listener, Options, Reason, Rejection, Side, Tcp, Tls,
 };
 
 use crate::transport::{Cluster, Inbox};
@@ -28,7 +28,7 @@ pub struct TcpCluster {
     initial_address: String,
     /// The advertised address, if one was configured.
     address: Option<String>,
-    callers: Callers,
+    connection_pool: ConnectionPool,
     max_message_bytes: usize,
 }
 
@@ -58,14 +58,14 @@ impl TcpCluster {
                 cluster: identity.cluster,
                 replica: identity.replica,
                 directory_id: identity.directory_id,
-                boot: identity.incarnation,
+                incarnation: identity.incarnation,
             },
             peers: Mutex::new(Peers {
                 addresses: peers,
                 unconnected: BTreeSet::new(),
             }),
             has_unconnected: AtomicBool::new(false),
-            callers: Callers::default(),
+            connection_pool: ConnectionPool::default(),
             initial_address: address_of(identity.replica, &identity.initial_members),
             address: None,
             max_message_bytes,
@@ -88,7 +88,7 @@ impl TcpCluster {
     /// Enables TLS if `tls` is `Some`. All peers must use the same setting.
     #[must_use]
     pub fn secured_by(mut self, tls: Option<Tls>) -> Self {
-        self.callers = Callers::new(tls.clone());
+        self.connection_pool = ConnectionPool::new(tls.clone());
         self.listener = self
             .listener
             .take()
@@ -173,7 +173,7 @@ impl Cluster for TcpCluster {
     }
 
     fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        self.callers.request(address, &request, timeout)
+        self.connection_pool.request(address, &request, timeout)
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -237,25 +237,25 @@ impl Handler for Incoming {
         Some(self.inbox.respond(request))
     }
 
-    fn refused(&self, refusal: Refusal) {
-        if let (Some(by), Some(reason)) = (refusal.peer, rejection_reason(&refusal)) {
+    fn rejected(&self, rejection: Rejection) {
+        if let (Some(by), Some(reason)) = (rejection.peer, rejection_reason(&rejection)) {
             self.inbox.rejected(by, reason);
         }
-        match refusal.reason {
+        match rejection.reason {
             // A joining replica may start before it has been added.
-            Reason::NotMember { .. } => tracing::info!(%refusal, "connection rejected"),
+            Reason::NotMember { .. } => tracing::info!(%rejection, "connection rejected"),
             Reason::Copied { .. } => {
-                tracing::error!(%refusal, "two replicas are running as the same member")
+                tracing::error!(%rejection, "two replicas are running as the same member")
             }
-            _ => tracing::warn!(%refusal, "connection rejected"),
+            _ => tracing::warn!(%rejection, "connection rejected"),
         }
     }
 }
 
 /// Returns the reason why the replica that was dialed cannot be a peer of this replica.
-fn rejection_reason(refusal: &Refusal) -> Option<String> {
-    match &refusal.reason {
-        _ if refusal.side == Side::Accepting => None,
+fn rejection_reason(rejection: &Rejection) -> Option<String> {
+    match &rejection.reason {
+        _ if rejection.side == Side::Accepting => None,
         Reason::ByPeer(text) => Some(format!("peer replied: \"{text}\"")),
         reason @ (Reason::OtherCluster { .. }
         | Reason::OtherReplica { .. }

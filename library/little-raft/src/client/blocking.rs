@@ -44,7 +44,7 @@ impl BlockingClient {
         loop {
             let once = self.next_key(end)?;
             let command = command.clone();
-            match self.repeat(&Request::Propose { once, command }, end) {
+            match self.retry(&Request::Propose { once, command }, end) {
                 // No attempt was applied.
                 Err(Failure::SessionExpired) => self.session.forget(once),
                 outcome => {
@@ -62,7 +62,7 @@ impl BlockingClient {
                 return Ok(once);
             }
             if self.session.begin() {
-                let registered = self.repeat(&Request::Register, end);
+                let registered = self.retry(&Request::Register, end);
                 let registered = registered.map_err(ClientError::from).and_then(read);
                 self.session.end(registered.clone().ok().map(Session::new));
                 registered.map_err(|error| match error {
@@ -80,16 +80,16 @@ impl BlockingClient {
     }
 
     /// Retries an idempotent request until its outcome is known or the deadline has passed.
-    pub(super) fn repeat(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
-        let mut may_be_done = false;
+    pub(super) fn retry(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
+        let mut maybe_executed = false;
         loop {
             let failure = match self.router.call(request, end) {
                 Ok(reply) => return Ok(reply),
                 Err(failure) => failure,
             };
-            may_be_done |= matches!(failure, Failure::Unknown(_));
+            maybe_executed |= matches!(failure, Failure::Unknown(_));
             if !failure.is_transient() || Instant::now() >= end {
-                return Err(if may_be_done {
+                return Err(if maybe_executed {
                     Failure::Unknown(failure.to_string())
                 } else {
                     failure

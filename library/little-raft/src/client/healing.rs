@@ -30,8 +30,8 @@ impl BlockingClient {
     }
 
     /// Fetches the description of one replica, without retrying.
-    pub(crate) fn about(&self) -> Result<PeerReply, Failure> {
-        let reply = self.router.call(&Request::About, after(PROBE))?;
+    pub(crate) fn peer_info(&self) -> Result<PeerReply, Failure> {
+        let reply = self.router.call(&Request::PeerInfo, after(PROBE))?;
         PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
     }
 

@@ -10,7 +10,7 @@ use little_raft_engine::error::StartError;
 use little_raft_engine::startup_decision::PeerReply;
 
 use super::blocking::after;
-use super::request::{Failure, Newcomer, Request};
+use super::request::{Failure, JoinRequest, Request};
 use super::router::exchange;
 use crate::transport::Cluster;
 
@@ -22,7 +22,7 @@ const ADD_TIMEOUT: Duration = JOIN_TIMEOUT.saturating_add(Duration::from_secs(5)
 /// The backoff after all addresses have failed.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Returns the id of the cluster at `addresses`. If `newcomer` is given, it is first added to the
+/// Returns the id of the cluster at `addresses`. If `joiner` is given, it is first added to the
 /// cluster.
 ///
 /// Each address is tried at least once, and no new round of attempts starts after `timeout`.
@@ -30,7 +30,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) fn join(
     cluster: &dyn Cluster,
     addresses: &[String],
-    newcomer: Option<&Newcomer>,
+    joiner: Option<&JoinRequest>,
     timeout: Duration,
 ) -> Result<u64, StartError> {
     let deadline = after(timeout);
@@ -40,10 +40,10 @@ pub(crate) fn join(
     loop {
         let mut errors = Vec::new();
         for address in addresses {
-            match attempt(cluster, address, newcomer, addresses.len() > 1) {
+            match attempt(cluster, address, joiner, addresses.len() > 1) {
                 Ok(Ok(cluster_id)) => return Ok(cluster_id),
                 Ok(Err(Failure::TooOld(cluster_version))) => {
-                    let binary_version = newcomer.map_or(0, |newcomer| newcomer.version);
+                    let binary_version = joiner.map_or(0, |joiner| joiner.version);
                     return Err(StartError::BinaryTooOld {
                         binary_version,
                         cluster_version,
@@ -73,12 +73,12 @@ pub(crate) fn join(
 fn attempt(
     cluster: &dyn Cluster,
     address: &str,
-    newcomer: Option<&Newcomer>,
+    joiner: Option<&JoinRequest>,
     has_alternatives: bool,
 ) -> io::Result<Result<u64, Failure>> {
-    let identify = || call::<PeerReply>(cluster, address, &Request::About, IDENTIFY_TIMEOUT);
-    let Some(newcomer) = newcomer else {
-        return Ok(identify()?.map(|about| about.cluster));
+    let identify = || call::<PeerReply>(cluster, address, &Request::PeerInfo, IDENTIFY_TIMEOUT);
+    let Some(joiner) = joiner else {
+        return Ok(identify()?.map(|peer_info| peer_info.cluster));
     };
     // Probe with a short timeout first, so that an unresponsive host does not delay the attempts at
     // the other addresses.
@@ -90,7 +90,7 @@ fn attempt(
     call(
         cluster,
         address,
-        &Request::Join(newcomer.clone()),
+        &Request::Join(joiner.clone()),
         ADD_TIMEOUT,
     )
 }

@@ -34,7 +34,7 @@ pub(super) fn change(
 ) -> Result<Membership, ClientError> {
     let mut outcome = ChangeOutcome::NotApplied;
     loop {
-        let members = client.repeat(&Request::Members, end);
+        let members = client.retry(&Request::Members, end);
         let members = members.map_err(|failure| final_error(outcome, &failure.to_string()))?;
         let members: Membership = read(members)?;
         let looks_applied = change

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use little_raft_core::Membership;
 use little_raft_engine::error::{ClientError, ProposeError};
-use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 #[cfg(feature = "tls")]
 use little_raft_net::Tls;
@@ -154,7 +154,7 @@ impl<M: RawStateMachine> Client<M> {
     pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ClientError> {
         let query = query.into();
         self.run(query.len(), self.timeout, |client, deadline| {
-            Ok(client.repeat(&Request::Query(query), deadline)?)
+            Ok(client.retry(&Request::Query(query), deadline)?)
         })
     }
 
@@ -164,7 +164,7 @@ impl<M: RawStateMachine> Client<M> {
     /// Returns an error if no replica that has a leader responds in time.
     pub fn members(&self) -> Pending<Membership, ClientError> {
         self.run(0, self.timeout, |client, deadline| {
-            read(client.repeat(&Request::Members, deadline)?)
+            read(client.retry(&Request::Members, deadline)?)
         })
     }
 
@@ -187,7 +187,7 @@ impl<M: RawStateMachine> Client<M> {
         timeout: Duration,
         operation: impl FnOnce(&BlockingClient, Instant) -> Result<T, ClientError> + Send + 'static,
     ) -> Pending<T, ClientError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let (client, deadline) = (self.blocking.clone(), after(timeout));
         let job = move || {
             answer.send(if Instant::now() < deadline {
@@ -209,7 +209,7 @@ impl<M: RawStateMachine> Client<M> {
 }
 
 fn failed<T>(error: ClientError) -> Pending<T, ClientError> {
-    let (answer, pending) = Answer::new();
+    let (answer, pending) = Responder::new();
     answer.send(Err(error));
     pending
 }

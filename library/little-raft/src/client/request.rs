@@ -32,7 +32,7 @@ pub(crate) enum Request {
     /// Demotes a member to learner, so that the member can discard its corrupt data.
     Demote(Demotion),
     /// Returns a [`PeerReply`](little_raft_engine::startup_decision::PeerReply).
-    About,
+    PeerInfo,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
     /// request starts a new download of a snapshot that covers that index.
     Chunk {
@@ -41,7 +41,7 @@ pub(crate) enum Request {
         index_min: Option<u64>,
     },
     /// Adds a new replica, and returns the cluster id once the replica is a member.
-    Join(Newcomer),
+    Join(JoinRequest),
     /// Returns a [`Report`].
     Report,
     /// Transfers leadership from this replica to another, and returns the id of the new leader.
@@ -57,7 +57,7 @@ impl Request {
 
 /// A replica that requests to be added.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Newcomer {
+pub(crate) struct JoinRequest {
     /// The id of the only cluster that the replica may join, if configured.
     pub(crate) cluster: Option<u64>,
     pub(crate) id: ReplicaId,
@@ -118,7 +118,7 @@ pub struct Report {
 
 codec_struct! {
     Demotion { cluster, id, instance, last }
-    Newcomer { cluster, id, address, witness, version, token_hash }
+    JoinRequest { cluster, id, address, witness, version, token_hash }
     Report { cluster, id, leader, term, committed, applied, members, timing, problem }
 }
 
@@ -158,8 +158,8 @@ impl Failure {
 codec_enum! {
     Request as "request" {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
-        Change { changes, version } = 5, Demote(demotion) = 6, About = 7,
-        Chunk { cluster, id, index_min } = 8, Join(newcomer) = 9, Report = 10, Transfer(to) = 11,
+        Change { changes, version } = 5, Demote(demotion) = 6, PeerInfo = 7,
+        Chunk { cluster, id, index_min } = 8, Join(joiner) = 9, Report = 10, Transfer(to) = 11,
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,

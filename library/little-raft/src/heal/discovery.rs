@@ -53,7 +53,7 @@ impl RemotePeers {
         for address in addresses {
             let client = BlockingClient::for_peer(self.0.clone(), address);
             let (sender, thread) = (sender.clone(), thread::Builder::new());
-            let query = move || client.about().map(|about| sender.send(about));
+            let query = move || client.peer_info().map(|peer_info| sender.send(peer_info));
             if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
                 tracing::warn!(%error, "cannot query the peer at {address}");
             }

@@ -21,8 +21,8 @@ impl Healing {
         now: Duration,
     ) -> Result<(), HealError> {
         let mut file = self.member_file_for(Some(missing.identity()))?;
-        self.try_each(&file, peers, |peer, about| {
-            check_source(&about, missing.index_min())?;
+        self.try_each(&file, peers, |peer, peer_info| {
+            check_source(&peer_info, missing.index_min())?;
             self.make_room(&file, &self.log_dir.join(DAMAGED), peers)?;
             let download = peers.download(peer, &file.identity, missing.index_min());
             let download = download.map_err(SnapshotRejected::from);

@@ -18,11 +18,11 @@ mod corruption;
 mod discovery;
 mod error;
 mod fetch;
-mod keeper;
 mod member_file;
 mod peers;
 mod repair;
 mod search;
+mod writer;
 
 use std::io;
 use std::path::PathBuf;
@@ -36,9 +36,9 @@ use little_raft_wal::{Disk, RealDisk};
 pub use self::corruption::Corruption;
 pub(crate) use self::discovery::{Discovery, ForeignPeers};
 pub use self::error::HealError;
-pub use self::keeper::MemberFileKeeper;
 pub use self::member_file::MemberFile;
 pub use self::peers::{Peers, RemotePeers};
+pub use self::writer::MemberFileWriter;
 use crate::options::HealingOptions;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.

@@ -16,7 +16,7 @@ use crate::transport::Cluster;
 #[allow(clippy::missing_errors_doc)]
 pub trait Peers {
     /// Returns the peer's description of itself.
-    fn about(&self, peer: &Member) -> Result<PeerReply, HealError>;
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError>;
 
     /// Returns the committed membership, provided that the peer has applied all entries that were
     /// committed before this call.
@@ -55,8 +55,8 @@ impl RemotePeers {
 }
 
 impl Peers for RemotePeers {
-    fn about(&self, peer: &Member) -> Result<PeerReply, HealError> {
-        Ok(self.client(peer).about()?)
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
+        Ok(self.client(peer).peer_info()?)
     }
 
     fn members(&self, peer: &Member) -> Option<Membership> {
@@ -83,8 +83,8 @@ impl From<Failure> for HealError {
 }
 
 /// Checks that a peer can provide a state that includes the entry at `index`.
-pub(super) fn check_source(about: &PeerReply, index: u64) -> Result<(), HealError> {
-    if about.applied < index {
+pub(super) fn check_source(peer_info: &PeerReply, index: u64) -> Result<(), HealError> {
+    if peer_info.applied < index {
         return Err(HealError::Waiting(format!(
             "it has not applied entry {index}"
         )));

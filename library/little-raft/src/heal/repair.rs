@@ -107,7 +107,7 @@ impl Healing {
         index: u64,
         peers: &dyn Peers,
     ) -> Result<(), HealError> {
-        self.try_each(file, peers, |_, about| check_source(&about, index))
+        self.try_each(file, peers, |_, peer_info| check_source(&peer_info, index))
     }
 
     fn demote(
@@ -122,8 +122,8 @@ impl Healing {
             instance: file.members.instance,
             last: old.last,
         };
-        self.try_each(file, peers, |peer, about| {
-            if !about.has_leader {
+        self.try_each(file, peers, |peer, peer_info| {
+            if !peer_info.has_leader {
                 return Err(HealError::Waiting("it has no leader".into()));
             }
             peers.demote(peer, &demotion)
@@ -180,8 +180,10 @@ impl Healing {
     fn check_version(&self, file: &MemberFile, peers: &dyn Peers) -> Result<(), HealError> {
         let (mut same, mut unreachable) = (Vec::new(), Vec::new());
         for peer in file.others() {
-            match file.about(peers, peer) {
-                Ok(about) => same.extend((about.version == self.version).then_some(peer.id)),
+            match file.peer_info(peers, peer) {
+                Ok(peer_info) => {
+                    same.extend((peer_info.version == self.version).then_some(peer.id))
+                }
                 Err(HealError::Waiting(_)) => unreachable.push(peer.id),
                 Err(error) => return Err(error),
             }
@@ -228,7 +230,7 @@ impl Healing {
         let has_witness = file.others().any(|peer| peer.witness);
         let needed = if has_witness { 1 } else { 2 };
         let has_copy = |peer: &&Member| {
-            file.about(peers, peer).is_ok() && file.committed_members(peers, peer).is_some()
+            file.peer_info(peers, peer).is_ok() && file.committed_members(peers, peer).is_some()
         };
         if file.full_others().filter(has_copy).count() >= needed {
             let (id, path) = (file.identity.replica, old_data.display());

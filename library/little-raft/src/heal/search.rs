@@ -80,7 +80,7 @@ impl Healing {
         }
         let query = move |index: usize| {
             let peer = known.get(index)?.clone();
-            let reply = file.about(peers, &peer);
+            let reply = file.peer_info(peers, &peer);
             for listed in reply.iter().flat_map(|reply| &reply.members) {
                 let is_same = |it: &Member| (it.id, &it.address) == (listed.id, &listed.address);
                 if listed.id != file.identity.replica && !known.iter().any(is_same) {
@@ -97,15 +97,19 @@ impl Healing {
 
 impl MemberFile {
     /// Returns the description of a peer, provided that it belongs to this member's cluster.
-    pub(crate) fn about(&self, peers: &dyn Peers, peer: &Member) -> Result<PeerReply, HealError> {
-        let about = peers.about(peer)?;
-        let instances = about.instance.zip(self.members.instance);
-        if about.cluster != self.identity.cluster
+    pub(crate) fn peer_info(
+        &self,
+        peers: &dyn Peers,
+        peer: &Member,
+    ) -> Result<PeerReply, HealError> {
+        let peer_info = peers.peer_info(peer)?;
+        let instances = peer_info.instance.zip(self.members.instance);
+        if peer_info.cluster != self.identity.cluster
             || instances.is_some_and(|(theirs, own)| theirs != own)
         {
             return Err(HealError::Waiting("it belongs to another cluster".into()));
         }
-        Ok(about)
+        Ok(peer_info)
     }
 
     /// Returns the committed membership, if the peer is caught up with this member's cluster.

@@ -13,7 +13,7 @@ use little_raft_engine::{FileWork, FileWorker, RecordingChunk, Scrubber};
 
 use super::stop::lock;
 use super::{RecordWriter, Runtime, member_file, scrub};
-use crate::heal::{Discovery, MemberFileKeeper};
+use crate::heal::{Discovery, MemberFileWriter};
 use crate::pool::{Job, Pool};
 
 /// The resolution of the timers, in nanoseconds.
@@ -31,7 +31,7 @@ pub(super) struct Background<M: RawStateMachine> {
     scrub: Worker<M, Scrubber>,
     /// The flight recorder's writer, and whether it has failed before.
     recorder: Option<Worker<M, (RecordWriter, bool)>>,
-    member_file: Option<Worker<M, (MemberFileKeeper, Discovery)>>,
+    member_file: Option<Worker<M, (MemberFileWriter, Discovery)>>,
     last_chunk: Option<Instant>,
     next_tick: u64,
 }
@@ -42,15 +42,15 @@ impl<M: RawStateMachine> Background<M> {
         files: FileWorker,
         scrubber: Scrubber,
         recorder: Option<RecordWriter>,
-        member_file: Option<(MemberFileKeeper, Discovery)>,
+        member_file: Option<(MemberFileWriter, Discovery)>,
     ) -> Self {
         let mut member_file = member_file.map(|it| Worker::new(runtime, "raft-member-file", it));
         if let Some(worker) = &mut member_file {
-            worker.push(|runtime, (keeper, _)| {
-                if let Some(repair) = keeper.last_repair().filter(|it| it.ended.is_none()) {
+            worker.push(|runtime, (writer, _)| {
+                if let Some(repair) = writer.last_repair().filter(|it| it.ended.is_none()) {
                     runtime.observer.emit(&Event::Healing(repair));
                 }
-                member_file::update(runtime, keeper);
+                member_file::update(runtime, writer);
             });
         }
         Self {
@@ -98,7 +98,7 @@ impl<M: RawStateMachine> Background<M> {
 
     pub(super) fn members_changed(&mut self) {
         if let Some(worker) = &mut self.member_file {
-            worker.push(|runtime, (keeper, _)| member_file::update(runtime, keeper));
+            worker.push(|runtime, (writer, _)| member_file::update(runtime, writer));
         }
     }
 
@@ -106,7 +106,7 @@ impl<M: RawStateMachine> Background<M> {
     pub(super) fn engine_ended(&mut self) {
         let reason = self.runtime.status.stop_reason();
         if let Some((worker, reason)) = self.member_file.as_mut().zip(reason) {
-            worker.push(move |_, (keeper, _)| keeper.stopped(&reason));
+            worker.push(move |_, (writer, _)| writer.stopped(&reason));
         }
     }
 
@@ -157,8 +157,8 @@ impl<M: RawStateMachine> Background<M> {
             .needs_cluster_check
             .swap(false, Ordering::Acquire);
         if is_requested || (idle >= PROBE_INTERVAL && self.runtime.status.get().last == 0) {
-            worker.push(|runtime, (keeper, discovery)| {
-                if let Some(reason) = member_file::check_cluster(runtime, keeper, discovery) {
+            worker.push(|runtime, (writer, discovery)| {
+                if let Some(reason) = member_file::check_cluster(runtime, writer, discovery) {
                     runtime.fail(reason);
                 }
             });

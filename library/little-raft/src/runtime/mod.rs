@@ -54,13 +54,13 @@ pub(crate) use self::stop::panicked;
 use self::stop::{Shutdown, lock};
 use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{Discovery, ForeignPeers, Healing, MemberFileKeeper};
+use crate::heal::{Discovery, ForeignPeers, Healing, MemberFileWriter};
 use crate::shared_status::SharedStatus;
-use crate::skip::SkipNotes;
+use crate::skip::SkipMarkers;
 use crate::transport::{Cluster, Deliver};
 use little_raft_engine::error::{self, ReadError, StartError, StorageError};
 use little_raft_engine::event::{Event, Observer};
-use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
     Applier, ApplyWork, EngineInput, LogWork, ReadTask, RecordingChunk, ReplicaParts,
@@ -83,8 +83,8 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 /// The optional writers of the auxiliary files in a replica's data directory.
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
-    pub(crate) notes: Option<SkipNotes>,
-    pub(crate) member_file: Option<(MemberFileKeeper, Discovery)>,
+    pub(crate) markers: Option<SkipMarkers>,
+    pub(crate) member_file: Option<(MemberFileWriter, Discovery)>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
@@ -119,7 +119,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     downloads: downloads::Downloads,
     pub(crate) observer: Observer,
     /// The handler for client requests, which is set once the replica has a handle.
-    callers: OnceLock<RequestHandler>,
+    request_handler: OnceLock<RequestHandler>,
     /// The threads that the Raft thread joins when the engine ends.
     workers: Mutex<Vec<JoinHandle<()>>>,
     /// Set when the engine has ended.
@@ -146,7 +146,7 @@ impl<M: RawStateMachine> Runtime<M> {
             status: Arc::new(SharedStatus::new(id, timing)),
             downloads: downloads::Downloads::default(),
             observer,
-            callers: OnceLock::new(),
+            request_handler: OnceLock::new(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
             end: Shutdown::default(),
@@ -171,7 +171,7 @@ impl<M: RawStateMachine> Runtime<M> {
         } = parts;
         let AuxWriters {
             record,
-            notes,
+            markers,
             member_file,
         } = aux_writers;
         scrubber.observer = Some(self.observer.clone());
@@ -184,7 +184,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self.open();
         let repair = member_file
             .as_ref()
-            .and_then(|(keeper, _)| keeper.last_repair());
+            .and_then(|(writer, _)| writer.last_repair());
         self.status.engine_started(&engine, &applier, repair);
 
         let started = connect().and_then(|cluster| {
@@ -194,7 +194,7 @@ impl<M: RawStateMachine> Runtime<M> {
             })
             .map_err(StartError::Thread)?;
             self.spawn("raft-apply", move |runtime| {
-                workers::apply(runtime, applier, &snapshots, notes.as_ref())
+                workers::apply(runtime, applier, &snapshots, markers.as_ref())
             })
             .map_err(StartError::Thread)?;
             Ok(cluster)
@@ -226,7 +226,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Installs the handler for client requests.
     pub(crate) fn serve_clients(&self, answer: RequestHandler) {
-        let is_first = self.callers.set(answer).is_ok();
+        let is_first = self.request_handler.set(answer).is_ok();
         assert!(is_first, "request handler should be set only once");
     }
 
@@ -235,8 +235,8 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn input(&self, mut input: EngineInput<M>) {
         let bytes = match &mut input {
             EngineInput::Propose(proposal) => {
-                let is_heard = self.observer.has_listener();
-                proposal.submitted_at = is_heard.then(clock::monotonic);
+                let has_listener = self.observer.has_listener();
+                proposal.submitted_at = has_listener.then(clock::monotonic);
                 proposal.payload.len()
             }
             EngineInput::Query(query, _) => query.len(),
@@ -248,7 +248,7 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Queues a snapshot request for the apply thread.
-    pub(crate) fn take_snapshot(&self, answer: Answer<u64, ReadError>) {
+    pub(crate) fn take_snapshot(&self, answer: Responder<u64, ReadError>) {
         if let Err(Rejected::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
             self.discard([work]);
         }
@@ -280,8 +280,8 @@ impl<M: RawStateMachine> Runtime<M> {
         &self,
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
-        let (answer, pending) = Answer::new();
-        let answer = reject::GuardedAnswer::new(answer, self.status.clone());
+        let (answer, pending) = Responder::new();
+        let answer = reject::GuardedResponder::new(answer, self.status.clone());
         let export = move |applier: &Applier<M>| answer.send(export(applier));
         // If the queue rejects the work item, the item is dropped. Dropping the item completes the
         // request with an error.
@@ -339,7 +339,9 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.callers.get().filter(|_| self.status.is_running())?(request)
+        self.request_handler
+            .get()
+            .filter(|_| self.status.is_running())?(request)
     }
 
     fn emit(&self, event: &Event) {

@@ -96,10 +96,10 @@ impl<T> Queue<T> {
         timeout: Duration,
         is_urgent: fn(&T) -> bool,
     ) -> Option<VecDeque<T>> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut state = self.lock();
         while !state.items.iter().any(is_urgent) && !state.is_closed {
-            let left = timeout.saturating_sub(begun.elapsed());
+            let left = timeout.saturating_sub(started_at.elapsed());
             if left.is_zero() {
                 break;
             }

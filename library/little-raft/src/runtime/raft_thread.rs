@@ -12,7 +12,7 @@ use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Lateness, step_all};
+use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, PauseDetector, step_all};
 
 /// The state of the Raft thread while an engine is running.
 pub(crate) struct RaftThread<M: RawStateMachine> {
@@ -24,7 +24,7 @@ pub(crate) struct RaftThread<M: RawStateMachine> {
     members_version: u64,
     /// The instance id that was last passed to the member file.
     instance: Option<InstanceId>,
-    lateness: Lateness,
+    pause_detector: PauseDetector,
     batch: Batch<EngineInput<M>>,
 }
 
@@ -42,7 +42,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             background,
             members_version: 0,
             instance: None,
-            lateness: Lateness::default(),
+            pause_detector: PauseDetector::default(),
             batch: Batch::new(),
         }
     }
@@ -121,7 +121,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let is_due = self.batch_deadline(now.monotonic).is_none();
         let due = is_due.then(|| self.batch.take(now.monotonic));
         let proposals = due.into_iter().flatten();
-        step_all(&mut self.engine, &mut self.lateness, now, proposals);
+        step_all(&mut self.engine, &mut self.pause_detector, now, proposals);
     }
 
     /// Returns the time until which new proposals wait, or `None` if they do not wait.
@@ -134,7 +134,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         let wake_at = self
             .engine
             .deadline()
-            .map(|at| at.max(self.lateness.excused_until));
+            .map(|at| at.max(self.pause_detector.deferred_until));
         let deadlines = wake_at.into_iter().chain(self.runtime.stop_by());
         let deadline = deadlines.fold(self.background.deadline(), u64::min);
         Duration::from_nanos(deadline.saturating_sub(clock::monotonic()))

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use little_raft_engine::error::{MembersError, ProposeError, ReadError};
-use little_raft_engine::pending::Answer;
+use little_raft_engine::pending::Responder;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplyWork, EngineInput};
 
@@ -78,13 +78,13 @@ pub(super) fn closed(status: &SharedStatus) -> ReadError {
 
 /// A reply handle that completes its request with an error if it is dropped without a result. The
 /// error indicates why the request was dropped.
-pub(super) struct GuardedAnswer<T> {
-    answer: Option<Answer<T, ReadError>>,
+pub(super) struct GuardedResponder<T> {
+    answer: Option<Responder<T, ReadError>>,
     status: Arc<SharedStatus>,
 }
 
-impl<T> GuardedAnswer<T> {
-    pub(super) fn new(answer: Answer<T, ReadError>, status: Arc<SharedStatus>) -> Self {
+impl<T> GuardedResponder<T> {
+    pub(super) fn new(answer: Responder<T, ReadError>, status: Arc<SharedStatus>) -> Self {
         let answer = Some(answer);
         Self { answer, status }
     }
@@ -96,7 +96,7 @@ impl<T> GuardedAnswer<T> {
     }
 }
 
-impl<T> Drop for GuardedAnswer<T> {
+impl<T> Drop for GuardedResponder<T> {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take() {
             // A running replica drops work only if its queue is full.

@@ -23,7 +23,7 @@ use crate::heal::Corruption;
 use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
-use little_raft_engine::pending::{self, Answer, Pending};
+use little_raft_engine::pending::{self, Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 
 /// The maximum time that a stopping leader waits for a leadership transfer. The wait is limited
@@ -35,7 +35,7 @@ const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The shutdown state of a runtime.
 pub(super) struct Shutdown {
     /// The callers that are waiting for the shutdown, or `None` once all threads have exited.
-    waiting: Mutex<Option<Vec<Answer<(), StopReason>>>>,
+    waiting: Mutex<Option<Vec<Responder<(), StopReason>>>>,
     /// The deadline at which the replica stops even if it is still the leader, or `None` if no
     /// stop has been requested.
     stop_by: OnceLock<u64>,
@@ -63,7 +63,7 @@ impl<M: RawStateMachine> Runtime<M> {
             let input = Input::TransferLeadership(None);
             self.inbox.push(EngineInput::Raft(input));
         }
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let mut waiting = lock(&self.end.waiting);
         if let Some(waiting) = &mut *waiting {
             waiting.push(answer);

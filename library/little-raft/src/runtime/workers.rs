@@ -13,7 +13,7 @@ use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use crate::platform::coarse_uptime;
-use crate::skip::{PoisonEntries, SkipFacts, SkipNotes, SkipStep, TRACE_FILE};
+use crate::skip::{PoisonEntries, SkipFacts, SkipMarkers, SkipStep, TRACE_FILE};
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -27,7 +27,7 @@ use little_raft_engine::{
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which the log and the skip notes are polled for a poison entry.
+/// The interval at which the log and the skip markers are polled for a poison entry.
 const SKIP_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a stopping replica continues to apply committed entries.
 const STOP_GRACE: Duration = Duration::from_millis(250);
@@ -58,9 +58,9 @@ pub(super) fn write_log<M: RawStateMachine>(
         // A failed write or fsync stops the replica (`Runtime::fail`), because the page cache
         // cannot be trusted afterward. The only write that is retried is one that could not start
         // because the disk was full.
-        let begun = clock::monotonic();
+        let started_at = clock::monotonic();
         let mut outcome = log.run(writes)?;
-        let time = Duration::from_nanos(clock::monotonic() - begun);
+        let time = Duration::from_nanos(clock::monotonic() - started_at);
         if let Some(reply) = outcome.acknowledgement.take() {
             cluster.send(reply.to, reply);
         }
@@ -85,23 +85,23 @@ pub(super) fn apply<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
     snapshots: &Arc<dyn SnapshotFiles>,
-    notes: Option<&SkipNotes>,
+    markers: Option<&SkipMarkers>,
 ) -> Result<(), StopReason> {
     applier.retry_with(Backoff::new(runtime.clone()));
-    if let Some(notes) = notes.filter(|notes| notes.is_tracing()) {
+    if let Some(markers) = markers.filter(|markers| markers.is_tracing()) {
         let text = format!("applying is slow because it is traced; delete `{TRACE_FILE}` to stop");
         runtime.observer.warn(text);
-        applier.trace_with(notes.clone());
+        applier.trace_with(markers.clone());
     }
     let mut works = VecDeque::new();
-    let outcome = catch_unwind(AssertUnwindSafe(|| match notes {
-        Some(notes) if !handle_poison_entries(runtime, &mut applier, notes)? => Ok(()),
+    let outcome = catch_unwind(AssertUnwindSafe(|| match markers {
+        Some(markers) if !handle_poison_entries(runtime, &mut applier, markers)? => Ok(()),
         _ => apply_all(runtime, &mut applier, snapshots, &mut works),
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
         Ok(Ok(())) => return Ok(()),
-        Err(StopReason::Panic(text)) => match notes.zip(applier.applying()) {
-            Some((notes, entry)) => notes.record_panic(entry, &text),
+        Err(StopReason::Panic(text)) => match markers.zip(applier.applying()) {
+            Some((markers, entry)) => markers.record_panic(entry, &text),
             None => {
                 let text = format!("{text} (last applied entry: {})", applier.applied());
                 StopReason::Panic(text.into())
@@ -126,9 +126,9 @@ pub(super) fn apply<M: RawStateMachine>(
 fn handle_poison_entries<M: RawStateMachine>(
     runtime: &Runtime<M>,
     applier: &mut Applier<M>,
-    notes: &SkipNotes,
+    markers: &SkipMarkers,
 ) -> Result<bool, StopReason> {
-    let mut entries = PoisonEntries::read(notes.clone())?;
+    let mut entries = PoisonEntries::read(markers.clone())?;
     loop {
         let status = runtime.status.get();
         let facts = SkipFacts {

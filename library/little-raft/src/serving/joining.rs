@@ -6,37 +6,37 @@ use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::{JOIN_TIMEOUT, check_expected, may_be_expected};
 
 use super::Reply;
-use crate::client::request::{Failure, Newcomer};
+use crate::client::request::{Failure, JoinRequest};
 use crate::members::MemberChange;
 use crate::replica::Replica;
 
-/// Blocks until `newcomer` is a member, and returns the cluster id. Returns `None` if the replica
+/// Blocks until `joiner` is a member, and returns the cluster id. Returns `None` if the replica
 /// has been dropped.
 pub(super) fn add<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
-    newcomer: Newcomer,
+    joiner: JoinRequest,
 ) -> Option<Reply> {
     let status = replica()?.status();
     let cluster_id = status.cluster_id;
-    if let Some(wanted) = newcomer.cluster.filter(|&wanted| wanted != cluster_id) {
+    if let Some(wanted) = joiner.cluster.filter(|&wanted| wanted != cluster_id) {
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Rejected(text)));
     }
     // If this replica is a witness or is lagging, its cluster version may be outdated, so this
     // check may pass for a new replica that is too old. The new replica is then added to the
     // cluster, but stops when it reaches the version change in the log.
-    if !newcomer.witness && newcomer.version < status.cluster_version {
+    if !joiner.witness && joiner.version < status.cluster_version {
         return Some(Err(Failure::TooOld(status.cluster_version)));
     }
     let member = Member {
-        witness: newcomer.witness,
-        ..Member::voter(newcomer.id, newcomer.address)
+        witness: joiner.witness,
+        ..Member::voter(joiner.id, joiner.address)
     };
-    if newcomer.token_hash.is_some() && status.instance.is_none() {
+    if joiner.token_hash.is_some() && status.instance.is_none() {
         let text = "the replica has not received the cluster token yet";
         return Some(Err(Failure::Transient(text.into())));
     }
-    if newcomer.token_hash.is_some() && newcomer.token_hash != status.token_hash {
+    if joiner.token_hash.is_some() && joiner.token_hash != status.token_hash {
         let accepted = accept_other_token(replica, &member)?;
         return Some(accepted.map(|()| cluster_id.to_bytes()));
     }
@@ -65,7 +65,7 @@ pub(super) fn add<M: RawStateMachine>(
 /// with its id and its address.
 fn accept_other_token<M: RawStateMachine>(
     replica: &dyn Fn() -> Option<Replica<M>>,
-    newcomer: &Member,
+    joiner: &Member,
 ) -> Option<Result<(), Failure>> {
     // The barrier makes a recent addition visible. A witness cannot read.
     if !M::Kind::IS_WITNESS {
@@ -75,10 +75,8 @@ fn accept_other_token<M: RawStateMachine>(
         }
     }
     let mut added = replica()?.status().members.to_vec();
-    added.retain(|member| {
-        canonical_address(&member.address) == canonical_address(&newcomer.address)
-    });
+    added.retain(|member| canonical_address(&member.address) == canonical_address(&joiner.address));
     let text = "the cluster has a different token; check the address to join and the token";
-    let checked = check_expected(&added, newcomer).unwrap_or_else(|| Err(text.into()));
+    let checked = check_expected(&added, joiner).unwrap_or_else(|| Err(text.into()));
     Some(checked.map_err(Failure::Rejected))
 }

@@ -18,7 +18,7 @@ use little_raft_engine::callback::read_only;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError, TransferError};
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Answer, Waiter};
+use little_raft_engine::{Responder, Waiter};
 
 type Reply = Result<Bytes, Failure>;
 
@@ -41,9 +41,9 @@ pub(crate) fn answer<M: RawStateMachine>(
         Ok((_, pinned @ Some(_), _)) if own != pinned => Err(other_cluster()),
         Ok((time, _, request)) if !M::Kind::IS_WITNESS => serve(replica, request, time)?,
         Ok((_, _, Request::Addresses)) => Ok(addresses(&replica()?)),
-        Ok((_, _, Request::About)) => Ok(about(&replica()?)),
+        Ok((_, _, Request::PeerInfo)) => Ok(peer_info(&replica()?)),
         Ok((_, _, Request::Report)) => Ok(report(&replica()?)),
-        Ok((_, _, Request::Join(newcomer))) => joining::add(replica, newcomer)?,
+        Ok((_, _, Request::Join(joiner))) => joining::add(replica, joiner)?,
         Ok(_) => Err(Failure::Transient(
             "replica is a witness; try another replica".into(),
         )),
@@ -76,7 +76,7 @@ fn serve<M: RawStateMachine>(
             let options = ProposeOptions::new().once(once).within(time);
             let replica = replica()?;
             command.min_version = command.min_version.max(min_version);
-            let (answer, proposed) = Answer::new();
+            let (answer, proposed) = Responder::new();
             replica.submit_encoded(command, options, Waiter::Response(answer), None);
             let bytes_max = replica.command_bytes_max();
             drop(replica);
@@ -131,14 +131,14 @@ fn serve<M: RawStateMachine>(
             let changed = changed.wait().map(|_| Bytes::new());
             changed.map_err(|error| Failure::Transient(error.to_string()))
         }
-        Request::About => Ok(about(&replica()?)),
+        Request::PeerInfo => Ok(peer_info(&replica()?)),
         Request::Report => Ok(report(&replica()?)),
         Request::Transfer(to) => {
             let transferred = replica()?.transfer_leadership(Some(to));
             let leader = transferred.wait().map_err(Failure::from);
             leader.map(|leader| leader.to_bytes())
         }
-        Request::Join(newcomer) => joining::add(replica, newcomer)?,
+        Request::Join(joiner) => joining::add(replica, joiner)?,
         Request::Chunk { id, index_min, .. } => {
             let runtime = replica()?.runtime().clone();
             chunk(&runtime, id, index_min, time).map_err(|text| Failure::Rejected(text.into()))
@@ -167,8 +167,8 @@ fn chunk<M: RawStateMachine>(
         }
         // Request a snapshot at the applied index, because a saved snapshot may be older than the
         // entry that records the member's data directory in the membership.
-        let begun = runtime.begin_download(id, status.applied, time);
-        begun.ok_or("no snapshot is available")?;
+        let started = runtime.begin_download(id, status.applied, time);
+        started.ok_or("no snapshot is available")?;
     }
     let chunk = runtime.next_chunk(id, time);
     Ok(chunk
@@ -181,9 +181,9 @@ fn other_cluster() -> Failure {
     Failure::Transient("replica belongs to another cluster".into())
 }
 
-fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
+fn peer_info<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
-    let about = PeerReply {
+    let peer_info = PeerReply {
         cluster: status.cluster_id,
         instance: status.instance,
         token_hash: status.token_hash,
@@ -192,7 +192,7 @@ fn about<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         has_leader: status.leader.is_some(),
         applied: status.applied,
     };
-    about.to_bytes()
+    peer_info.to_bytes()
 }
 
 fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {

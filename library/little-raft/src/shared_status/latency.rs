@@ -20,9 +20,9 @@ pub(crate) struct LatencyTracker {
 
 impl LatencyTracker {
     pub(crate) fn flushed(&mut self, now: Instant, time: Duration) {
-        let (longest, before, begun) = &mut self.flushes;
-        if now.saturating_duration_since(*begun.get_or_insert(now)) >= PERIOD {
-            (*before, *longest, *begun) = (*longest, Duration::ZERO, Some(now));
+        let (longest, before, started_at) = &mut self.flushes;
+        if now.saturating_duration_since(*started_at.get_or_insert(now)) >= PERIOD {
+            (*before, *longest, *started_at) = (*longest, Duration::ZERO, Some(now));
         }
         *longest = time.max(*longest);
     }
@@ -39,9 +39,9 @@ mod tests {
 
     #[test]
     fn slow_fsync_expires_after_two_periods() {
-        let (mut latency, begun) = (LatencyTracker::default(), Instant::now());
+        let (mut latency, started_at) = (LatencyTracker::default(), Instant::now());
         let maxima = [(0, 300), (1, 2), (2, 2)].map(|(periods, millis)| {
-            latency.flushed(begun + periods * PERIOD, Duration::from_millis(millis));
+            latency.flushed(started_at + periods * PERIOD, Duration::from_millis(millis));
             latency.flush().as_millis()
         });
         assert_eq!(maxima, [300, 300, 2]);

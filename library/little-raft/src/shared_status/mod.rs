@@ -18,7 +18,7 @@ use crate::clock;
 use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{Rejected, StopReason};
 use little_raft_engine::event::{Event, Repair};
-use little_raft_engine::pending::{Answer, Pending};
+use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, Engine, Versions};
 
@@ -152,14 +152,14 @@ impl SharedStatus {
         &self,
         mut find: impl FnMut(&Status) -> Option<T> + Send + 'static,
     ) -> Pending<T, StopReason> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let mut answer = Some(answer);
         let condition = move |status: &Status| {
             let stopped = || status.stopped.clone().map(Err);
             let found = catch_unwind(AssertUnwindSafe(|| find(status)));
             let found = found.map_err(|_| StopReason::Panic("in a status condition".into()));
             let Some(outcome) = found.transpose().or_else(stopped) else {
-                return !answer.as_ref().is_some_and(Answer::is_awaited);
+                return !answer.as_ref().is_some_and(Responder::is_awaited);
             };
             if let Some(answer) = answer.take() {
                 answer.send(outcome);

@@ -8,7 +8,7 @@
 //!
 //! This code never sleeps. It is polled by the apply thread, or by the simulator.
 
-mod notes;
+mod markers;
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ use little_raft_engine::error::{EntryId, StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Agreement, Applier, SkipCommand};
 
-pub(crate) use self::notes::TRACE_FILE;
-use self::notes::unusable;
-pub use self::notes::{SkipNote, SkipNotes};
+pub(crate) use self::markers::TRACE_FILE;
+use self::markers::unusable;
+pub use self::markers::{SkipMarker, SkipMarkers};
 
 /// The number of election timeouts that a replica waits for a skip decision before it retries the
 /// entry.
@@ -31,9 +31,9 @@ const WARN_AFTER_TIMEOUTS: u32 = 25;
 
 /// The poison entries of a replica that has started.
 pub struct PoisonEntries {
-    notes: SkipNotes,
+    markers: SkipMarkers,
     /// The entries that have not been handled yet.
-    remaining: BTreeMap<EntryId, SkipNote>,
+    remaining: BTreeMap<EntryId, SkipMarker>,
     /// The wait for a decision about the first of them.
     wait: Option<Wait>,
 }
@@ -75,14 +75,14 @@ struct Wait {
 }
 
 impl PoisonEntries {
-    /// Reads the notes.
+    /// Reads the markers.
     ///
     /// # Errors
-    /// Fails if the notes cannot be read.
-    pub fn read(notes: SkipNotes) -> Result<Self, StopReason> {
+    /// Fails if the markers cannot be read.
+    pub fn read(markers: SkipMarkers) -> Result<Self, StopReason> {
         Ok(Self {
-            remaining: notes.all().map_err(unusable)?,
-            notes,
+            remaining: markers.all().map_err(unusable)?,
+            markers,
             wait: None,
         })
     }
@@ -97,20 +97,20 @@ impl PoisonEntries {
     /// [`SkipStep::Done`].
     ///
     /// # Errors
-    /// Fails if the notes or the log cannot be accessed, or if the previous process has aborted at
+    /// Fails if the markers or the log cannot be accessed, or if the previous process has aborted at
     /// a traced entry.
     pub fn poll<M: RawStateMachine>(
         &mut self,
         applier: &mut Applier<M>,
         facts: &SkipFacts<'_>,
     ) -> Result<SkipStep, StopReason> {
-        while let Some((&entry, &note)) = self.remaining.first_key_value() {
+        while let Some((&entry, &marker)) = self.remaining.first_key_value() {
             if entry.position.index <= applier.applied().index {
-                self.notes.remove(entry, note).map_err(unusable)?;
-            } else if note == SkipNote::Applying {
+                self.markers.remove(entry, marker).map_err(unusable)?;
+            } else if marker == SkipMarker::Applying {
                 let text = "the previous process aborted there (if it was killed, just restart)";
-                return Err(self.notes.record_panic(entry, text));
-            } else if note == SkipNote::Skipped {
+                return Err(self.markers.record_panic(entry, text));
+            } else if marker == SkipMarker::Skipped {
                 applier.skip(entry);
             } else {
                 match self.await_decision(entry, applier, facts)? {
@@ -129,36 +129,43 @@ impl PoisonEntries {
         applier: &mut Applier<M>,
         facts: &SkipFacts<'_>,
     ) -> Result<SkipStep, StopReason> {
-        let notes = &self.notes;
+        let markers = &self.markers;
         let wait = self.wait.get_or_insert_with(|| Wait::new(entry, facts.now));
         match wait.read_log(applier, facts.readable) {
             // A snapshot has replaced the entry.
             Err(StorageError::Compacted(_)) => {
-                notes.remove(entry, SkipNote::Failed).map_err(unusable)?;
+                markers
+                    .remove(entry, SkipMarker::Failed)
+                    .map_err(unusable)?;
                 applier.await_install();
                 return Ok(SkipStep::Done);
             }
             read => read?,
         }
         if wait.agreement.is_decided {
-            notes.mark_skipped(entry).map_err(unusable)?;
+            markers.mark_skipped(entry).map_err(unusable)?;
             applier.skip(entry);
             return Ok(SkipStep::Done);
         }
-        let note = notes.of(entry).map_err(unusable)?;
-        if note == Some(SkipNote::Agreed) {
+        let marker = markers.of(entry).map_err(unusable)?;
+        if marker == Some(SkipMarker::Agreed) {
             let step = wait.request_skip(entry, facts);
             if let SkipStep::Propose(_) = step {
-                // The operator's tool may not have synced the note yet. If the note were lost, this
+                // The operator's tool may not have synced the marker yet. If the marker were lost, this
                 // replica could apply the entry after agreeing to skip it.
-                notes.sync().map_err(unusable)?;
+                markers.sync().map_err(unusable)?;
             }
             return Ok(step);
         }
         // Retry the entry eventually, because the binary may have been fixed. If an operator has
-        // just agreed to skip it, the `Failed` note has been renamed and cannot be removed.
+        // just agreed to skip it, the `Failed` marker has been renamed and cannot be removed.
         let is_over = facts.now >= wait.began + RETRY_AFTER_TIMEOUTS * facts.election;
-        if is_over && (note.is_none() || notes.remove(entry, SkipNote::Failed).map_err(unusable)?) {
+        if is_over
+            && (marker.is_none()
+                || markers
+                    .remove(entry, SkipMarker::Failed)
+                    .map_err(unusable)?)
+        {
             return Ok(SkipStep::Done);
         }
         Ok(SkipStep::Wait)

@@ -68,12 +68,12 @@ pub fn cluster<C: Cluster>(
     arrives(&two, 1, &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
     arrives(&one, 2, &inboxes[1], largest, LARGE)?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for number in 0..500 {
         one.send(ReplicaId(3), message(3, number, 10_000).into());
         one.send(ReplicaId(2), message(2, number, 10_000).into());
     }
-    let took = begun.elapsed();
+    let took = started_at.elapsed();
     let found = || format!("1,000 calls took {took:?}");
     ensure(took < SENT_WITHIN, QUICK, found)?;
     drop(two);
@@ -96,7 +96,7 @@ fn arrives(
     bytes: usize,
     requirement: &'static str,
 ) -> Result<(), Violation> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     inbox.lock().clear();
     for number in 1.. {
         from.send(ReplicaId(to), message(to, number, bytes).into());
@@ -111,7 +111,7 @@ fn arrives(
             }
         }
         let found = || format!("none of {number} messages of {bytes} bytes was delivered");
-        ensure(begun.elapsed() < DELIVERY_TIMEOUT, requirement, found)?;
+        ensure(started_at.elapsed() < DELIVERY_TIMEOUT, requirement, found)?;
     }
     Ok(())
 }

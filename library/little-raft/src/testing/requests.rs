@@ -89,7 +89,7 @@ fn round_trip(
     request: &Bytes,
     responder: &Responder,
 ) -> Result<bool, Violation> {
-    let (begun, mut attempts) = (Instant::now(), 0);
+    let (started_at, mut attempts) = (Instant::now(), 0);
     loop {
         attempts += 1;
         let outcome = cluster.request(address, request.clone(), DEADLINE / 4);
@@ -107,7 +107,9 @@ fn round_trip(
         if error.kind() == ErrorKind::Unsupported {
             return Ok(false);
         }
-        ensure(begun.elapsed() < DEADLINE, RESPONDS, || error.to_string())?;
+        ensure(started_at.elapsed() < DEADLINE, RESPONDS, || {
+            error.to_string()
+        })?;
         thread::sleep(Duration::from_millis(10));
     }
 }

@@ -120,12 +120,15 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
 
 /// Waits until `condition` returns a value. Panics after `TIMEOUT`.
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for: {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for: {what}"
+        );
         thread::sleep(Duration::from_millis(2));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use little_raft::Replica;
 use little_raft::error::StartError;
 use little_raft::internals::{
-    Corruption, Demotion, HealError, Healing, MemberFileKeeper, PeerReply, Peers, RemotePeers,
+    Corruption, Demotion, HealError, Healing, MemberFileWriter, PeerReply, Peers, RemotePeers,
     WalStorage,
 };
 use little_raft::storage::{MemoryStorage, Storage};
@@ -67,14 +67,14 @@ fn save_snapshot(storage: &dyn Storage, meta: &SnapshotMeta) {
 
 /// Peers that all respond in the same way. By default, they allow every repair.
 struct FakePeers {
-    about: Option<PeerReply>,
+    peer_info: Option<PeerReply>,
     meta: SnapshotMeta,
     is_truncated: bool,
 }
 
 impl FakePeers {
     fn new() -> Self {
-        let about = Some(PeerReply {
+        let peer_info = Some(PeerReply {
             cluster: CLUSTER,
             instance: instance(1),
             token_hash: None,
@@ -84,7 +84,7 @@ impl FakePeers {
             applied: 20,
         });
         Self {
-            about,
+            peer_info,
             meta: meta(20),
             is_truncated: false,
         }
@@ -92,7 +92,7 @@ impl FakePeers {
 
     fn reporting(change: impl FnOnce(&mut PeerReply)) -> Self {
         let mut peers = Self::new();
-        change(peers.about.as_mut().expect("peers should be up"));
+        change(peers.peer_info.as_mut().expect("peers should be up"));
         peers
     }
 
@@ -104,8 +104,10 @@ impl FakePeers {
 }
 
 impl Peers for FakePeers {
-    fn about(&self, _: &Member) -> Result<PeerReply, HealError> {
-        self.about.clone().ok_or(HealError::Waiting("down".into()))
+    fn peer_info(&self, _: &Member) -> Result<PeerReply, HealError> {
+        self.peer_info
+            .clone()
+            .ok_or(HealError::Waiting("down".into()))
     }
 
     fn members(&self, _: &Member) -> Option<Membership> {
@@ -174,8 +176,8 @@ impl Stateless {
     }
 
     fn write_member_file(&self, identity: Identity, members: Membership) {
-        let mut keeper = MemberFileKeeper::new(self.healing.clone(), identity, None);
-        assert!(keeper.update(members, NOW).is_empty());
+        let mut writer = MemberFileWriter::new(self.healing.clone(), identity, None);
+        assert!(writer.update(members, NOW).is_empty());
     }
 
     /// Attempts a fetch, and checks that a snapshot is stored only on success.
@@ -214,13 +216,13 @@ fn fetch_stores_the_snapshot_and_records_the_repair() {
 
 #[test]
 fn peer_of_another_cluster_is_not_a_source() {
-    let peers = FakePeers::reporting(|about| about.cluster += 1);
+    let peers = FakePeers::reporting(|peer_info| peer_info.cluster += 1);
     assert_waits(Stateless::new().fetch(&peers), "another cluster");
 }
 
 #[test]
 fn peer_of_another_instance_is_not_a_source() {
-    let peers = FakePeers::reporting(|about| about.instance = instance(2));
+    let peers = FakePeers::reporting(|peer_info| peer_info.instance = instance(2));
     assert_waits(Stateless::new().fetch(&peers), "another cluster");
 }
 
@@ -228,7 +230,7 @@ fn peer_of_another_instance_is_not_a_source() {
 fn lagging_peer_is_not_a_source() {
     let (member, peers) = (
         Stateless::new(),
-        FakePeers::reporting(|about| about.applied = BASE - 1),
+        FakePeers::reporting(|peer_info| peer_info.applied = BASE - 1),
     );
     assert_waits(member.fetch(&peers), "has not applied");
     assert_waits(member.repair(Corruption::State, &peers), "has not applied");
@@ -257,7 +259,7 @@ fn recovered_directory_does_not_fetch_from_its_former_cluster() {
         },
         membership(),
     );
-    let peers = FakePeers::reporting(|about| about.cluster = cluster);
+    let peers = FakePeers::reporting(|peer_info| peer_info.cluster = cluster);
     assert!(matches!(member.fetch(&peers), Err(HealError::Alone)));
 }
 
@@ -382,7 +384,7 @@ fn truncated_snapshot_is_rejected() {
 fn divergence_is_remembered_until_the_data_is_moved_aside() {
     let (member, diverged) = (Stateless::new(), |_| Corruption::Diverged(7));
     let down = FakePeers {
-        about: None,
+        peer_info: None,
         ..FakePeers::new()
     };
     assert_waits(member.repair(diverged, &down), "no majority");

@@ -3,7 +3,7 @@
 //!
 //! After the first release, the files in `kept` must never be regenerated. A change that fails
 //! these tests would lose the data of existing clusters, or prevent replicas of different versions
-//! from communicating. Append new kinds of messages to `kept/messages.txt`.
+//! from communicating. Append new kinds of messages to `fixtures/messages.txt`.
 
 use std::collections::HashSet;
 use std::fs;
@@ -56,7 +56,7 @@ impl RawStateMachine for Journal {
 fn data_directory_fixture_is_readable() {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("kept");
-    write_files(include_str!("../kept/directory.txt"), &dir.0);
+    write_files(include_str!("../fixtures/directory.txt"), &dir.0);
     let replica = Replica::<Journal>::builder(1)
         .members([(1, "one:7001")])
         .bootstrap(|bootstrap| bootstrap.token = "kept".into())
@@ -116,7 +116,7 @@ fn data_directory_fixture_is_readable() {
 fn message_fixtures_round_trip() {
     let mut kinds = HashSet::new();
     let mut envelope = Bytes::new();
-    for kept in include_str!("../kept/messages.txt").split("\n\n") {
+    for kept in include_str!("../fixtures/messages.txt").split("\n\n") {
         let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {kept}");
         };

@@ -264,7 +264,7 @@ fn snapshot_transfer_respects_rate_limit() {
         outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
         (count >= 100 && log.entries(10, 10, 1).is_err()).then_some(())
     });
-    let begun = Instant::now();
+    let started_at = Instant::now();
     cluster.start_with(straggler, Journal::default(), slowly);
     until("the replica has caught up", || {
         let restored = outcome(
@@ -275,7 +275,7 @@ fn snapshot_transfer_respects_rate_limit() {
         .ok()?;
         (restored.value >= count).then_some(())
     });
-    let (took, least) = (begun.elapsed(), Duration::from_millis(400));
+    let (took, least) = (started_at.elapsed(), Duration::from_millis(400));
     assert!(took > least, "{took:?} for more than 300 kB at 500 kB/s");
 }
 

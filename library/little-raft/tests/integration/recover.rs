@@ -13,7 +13,7 @@ use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
 use little_raft::storage::{Identity, Opened, SnapshotMeta, Storage};
-use little_raft_net::{Handler, Hello, Options, Refusal, Tcp};
+use little_raft_net::{Handler, Hello, Options, Rejection, Tcp};
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
@@ -60,16 +60,16 @@ fn accept() -> Recovery {
 }
 
 #[derive(Default)]
-struct Refusals(Mutex<Vec<String>>);
+struct Rejections(Mutex<Vec<String>>);
 
-impl Handler for Refusals {
+impl Handler for Rejections {
     fn deliver(&self, message: Message) {
         panic!("an unknown peer should receive nothing, but got {message:?}");
     }
     fn unreachable(&self, _: ReplicaId) {}
-    fn refused(&self, refusal: Refusal) {
-        let mut refusals = self.0.lock().expect("lock should not be poisoned");
-        refusals.push(refusal.to_string());
+    fn rejected(&self, rejection: Rejection) {
+        let mut rejections = self.0.lock().expect("lock should not be poisoned");
+        rejections.push(rejection.to_string());
     }
 }
 
@@ -80,15 +80,15 @@ fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
         cluster,
         replica: ReplicaId(2),
         directory_id: 77,
-        boot: 9,
+        incarnation: 9,
     };
-    let refusals = Arc::new(Refusals::default());
+    let rejections = Arc::new(Rejections::default());
     let peers = BTreeMap::from([(ReplicaId(1), survivor.to_owned())]);
     let listener = Tcp::bind("127.0.0.1:0", Options::default()).expect("a port should be free");
-    let tcp = listener.start(hello, peers, refusals.clone());
+    let tcp = listener.start(hello, peers, rejections.clone());
     let tcp = tcp.expect("transport should start");
     let said = until("the connection is rejected", || {
-        refusals
+        rejections
             .0
             .lock()
             .expect("lock should not be poisoned")
@@ -388,7 +388,7 @@ fn durable_state_machine_resumes_with_new_membership() {
     assert_eq!(ids, [ReplicaId(3)]);
 }
 
-fn refusal(at: &Path) -> String {
+fn rejection(at: &Path) -> String {
     let looked = inspect_cluster(at).map(drop);
     let error = recover_cluster(at, &accept()).expect_err("recovery should fail");
     let said = error.to_string();
@@ -408,7 +408,7 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let _watchdog = Watchdog::new();
     let at = Dir::new("recover-refused");
     let everybody = members(3);
-    let nothing = refusal(&dir(&at, 9));
+    let nothing = rejection(&dir(&at, 9));
     assert!(nothing.contains("9 contains no replica"), "{nothing}");
     assert!(
         !dir(&at, 9).exists(),
@@ -417,10 +417,10 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 
     let alone = journal(1, &everybody[..1], &at);
     outcome(alone.propose("x".into())).expect("proposal should succeed");
-    let running = refusal(&dir(&at, 1));
+    let running = rejection(&dir(&at, 1));
     assert!(running.contains("1 is in use by another"), "{running}");
     stop([alone]);
-    let said = refusal(&dir(&at, 1));
+    let said = rejection(&dir(&at, 1));
     assert!(said.contains("is already the only voter"), "{said}");
 
     let builder = Replica::<Journal>::builder(2)
@@ -432,14 +432,14 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     stop([builder
         .start(Journal::default)
         .expect("replica should start")]);
-    let said = refusal(&dir(&at, 2));
+    let said = rejection(&dir(&at, 2));
     assert!(said.contains("is not a member"), "{said}");
 
     let three = journal(3, &everybody, &at);
     stop([three]);
     let manifest = dir(&at, 3).join("manifest");
     fs::write(&manifest, "rotten").expect("write should succeed");
-    let said = refusal(&dir(&at, 3));
+    let said = rejection(&dir(&at, 3));
     assert!(said.contains(" is corrupt at byte "), "{said}");
 }
 

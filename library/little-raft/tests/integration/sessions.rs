@@ -181,13 +181,13 @@ fn client(replica: &Replica<Journal>, id: u64, is_over: &AtomicBool) -> Vec<Stri
     let mut proposed = Vec::new();
     while !is_over.load(Ordering::SeqCst) {
         let (once, command) = (session.once(), format!("{id}: {}", proposed.len()));
-        let begun = Instant::now();
+        let started_at = Instant::now();
         // Use a short timeout, so that an attempt fails quickly if the leader is partitioned.
         let options = under(once).within(Duration::from_millis(50));
         while let Err(error) = outcome(replica.propose_with(command.clone().into(), options)) {
             let may_go_on = error.is_unknown() || error == ProposeError::NoLeader;
             assert!(may_go_on, "{command}: {error}");
-            assert!(begun.elapsed() < TIMEOUT, "{command} timed out");
+            assert!(started_at.elapsed() < TIMEOUT, "{command} timed out");
         }
         session.settle(once);
         proposed.push(command);
@@ -249,7 +249,7 @@ fn proposals_respect_their_timeouts() {
     let leader = cluster.leader();
     cluster.hub.isolate(leader);
     let within = |millis| ProposeOptions::new().within(Duration::from_millis(millis));
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let appended = cluster
         .at(leader)
         .propose_with("appended".into(), within(40));
@@ -257,7 +257,7 @@ fn proposals_respect_their_timeouts() {
         response(appended),
         Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
-    let took = begun.elapsed();
+    let took = started_at.elapsed();
     assert!(took >= Duration::from_millis(40), "{took:?}");
     until("the leader steps down", || {
         cluster.at(leader).status().leader.is_none().then_some(())

@@ -16,7 +16,7 @@ use little_raft::{Cluster, Replica};
 fn read_can_stop_replica_that_is_already_stopping() {
     let cluster = TestCluster::new(1);
     cluster.leader();
-    let (begin, begun) = channel();
+    let (begin, started) = channel();
     let (let_go, may_go) = channel();
     let reader = cluster.at(1).clone();
     let first = thread::spawn(move || {
@@ -25,7 +25,7 @@ fn read_can_stop_replica_that_is_already_stopping() {
             may_go.recv().expect("channel should be open");
         }))
     });
-    begun.recv().expect("channel should be open");
+    started.recv().expect("channel should be open");
     let replica = cluster.at(1).clone();
     let second = cluster.at(1).read_stale(move |_| drop(replica.stop()));
     let replica = cluster.at(1).clone();

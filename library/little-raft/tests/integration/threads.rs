@@ -201,13 +201,13 @@ fn continuous_stale_reads_do_not_starve_apply() {
                 }
             });
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for _ in 0..50 {
             outcome(leader.propose("on".into())).expect("proposal should succeed");
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
-        while follower.status().applied < last && begun.elapsed() < Duration::from_secs(20) {
+        while follower.status().applied < last && started_at.elapsed() < Duration::from_secs(20) {
             thread::sleep(Duration::from_millis(5));
         }
         is_over.store(true, Ordering::SeqCst);
@@ -681,9 +681,9 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
         let is_stuck = &signs[follower as usize - 1];
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let term = test_cluster.at(leader).status().term;
-    while begun.elapsed() < Duration::from_millis(600) {
+    while started_at.elapsed() < Duration::from_millis(600) {
         outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
     let status = test_cluster.at(follower).status();

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
 use little_raft_core::{Entry, EntryKind, Message, Position, ReplicaId, SnapshotMeta};
-use little_raft_net::{Handler, Hello, Listener, Options, Refusal, Tcp};
+use little_raft_net::{Handler, Hello, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
 pub const TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,7 +21,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct Record {
     pub messages: Vec<Message>,
     pub unreachable: Vec<ReplicaId>,
-    pub refused: Vec<Refusal>,
+    pub rejected: Vec<Rejection>,
     pub crashed: Vec<ReplicaId>,
     pub disconnected: Vec<String>,
 }
@@ -53,9 +53,9 @@ impl Recorder {
         })
     }
 
-    pub fn wait_refusal(&self, part: &str) -> Refusal {
+    pub fn wait_rejection(&self, part: &str) -> Rejection {
         self.wait(part, |record| {
-            let mut all = record.refused.iter();
+            let mut all = record.rejected.iter();
             all.find(|it| it.to_string().contains(part)).cloned()
         })
     }
@@ -83,8 +83,8 @@ impl Handler for Recorder {
     fn disconnected(&self, _: ReplicaId, error: &io::Error) {
         self.note(|record| record.disconnected.push(error.to_string()));
     }
-    fn refused(&self, refusal: Refusal) {
-        self.note(|record| record.refused.push(refusal));
+    fn rejected(&self, rejection: Rejection) {
+        self.note(|record| record.rejected.push(rejection));
     }
 }
 
@@ -93,7 +93,7 @@ pub fn hello(replica: u64) -> Hello {
         cluster: CLUSTER,
         replica: ReplicaId(replica),
         directory_id: replica * 100,
-        boot: 1,
+        incarnation: 1,
     }
 }
 

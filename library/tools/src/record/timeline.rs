@@ -96,8 +96,9 @@ impl EventLog {
             Step::Input(Input::Flushed(write)) => {
                 let later = self.writing.split_off(&(write + 1));
                 let flushed = std::mem::replace(&mut self.writing, later);
-                let begun = flushed.into_values().next();
-                let took = begun.map_or(0, |begun| now.monotonic.saturating_sub(begun));
+                let started_at = flushed.into_values().next();
+                let took =
+                    started_at.map_or(0, |started_at| now.monotonic.saturating_sub(started_at));
                 if took >= self.slow {
                     self.emit(now, Event::Flushed(Duration::from_nanos(took)));
                 }

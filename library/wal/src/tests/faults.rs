@@ -15,7 +15,7 @@ use crate::{AppendError, Bootstrap, OpenError, ReadError, Wal};
 fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    let mut begun = 0;
+    let mut started = 0;
     for index in 1..60 {
         wal.maintenance().expect("upkeep");
         disk.take_ops();
@@ -26,9 +26,9 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
             panic!("append {index} did {ops:?}");
         };
         assert_eq!(written, flushed);
-        begun += usize::from(*offset == 0);
+        started += usize::from(*offset == 0);
     }
-    assert!(begun > 5, "only {begun} segments were started");
+    assert!(started > 5, "only {started} segments were started");
 }
 
 #[test]

@@ -71,10 +71,10 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
 
 #[test]
 fn p43_snapshot_is_atomic_under_power_loss_at_every_byte() {
-    let begun = Arc::new(TestDisk::default());
-    save(&store(&begun), 10, &short(10)).expect("saves");
+    let initial = Arc::new(TestDisk::default());
+    save(&store(&initial), 10, &short(10)).expect("saves");
     for at in 0.. {
-        let disk = begun.after_power_cut();
+        let disk = initial.after_power_cut();
         disk.cut_power_after(at);
         let saved = save(&store(&disk), 20, &short(20)).is_ok();
         for image in [disk.after_power_cut(), disk.after_kill()] {

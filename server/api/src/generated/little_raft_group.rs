@@ -31,7 +31,7 @@ pub struct AddWitnessRequest {
 pub struct WatchViewsRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct View {
-    /// Moments, each a `Frame` of server/page with one replica, as JSON. The first answer has all that the member remembers.
+    /// Moments, each a `Frame` of server/dashboard with one replica, as JSON. The first answer has all that the member remembers.
     #[prost(string, repeated, tag = "1")]
     pub frames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Names the start of the member's process. The views of a start have rising times, so that whoever connects again can tell what it

@@ -125,7 +125,7 @@ pub async fn perf(
 /// write.
 async fn write(kv: &KvClient<Connected>, args: &PerfArgs) -> Result<Vec<Duration>, Status> {
     let (rate, writers) = args.load.limits();
-    let (begun, next) = (Instant::now(), Arc::new(AtomicU32::new(0)));
+    let (started_at, next) = (Instant::now(), Arc::new(AtomicU32::new(0)));
     let mut all = JoinSet::new();
     for _ in 0..writers {
         let (mut kv, next, args) = (kv.clone(), Arc::clone(&next), args.clone());
@@ -134,10 +134,10 @@ async fn write(kv: &KvClient<Connected>, args: &PerfArgs) -> Result<Vec<Duration
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 let due = Duration::from_secs(number.into()) / rate;
-                if due.max(begun.elapsed()) >= args.duration {
+                if due.max(started_at.elapsed()) >= args.duration {
                     return Ok(taken);
                 }
-                sleep_until(begun + due).await;
+                sleep_until(started_at + due).await;
                 let request = PutRequest {
                     key: format!("{}{number}", args.prefix).into(),
                     value: vec![0; VALUE_BYTES].into(),

@@ -57,13 +57,13 @@ pub async fn endpoint(
 
 async fn health(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
     let call = |channel| async move {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let request = RangeRequest {
             key: "health".into(),
             ..RangeRequest::default()
         };
         KvClient::new(channel).range(request).await?;
-        Ok(begun.elapsed())
+        Ok(started_at.elapsed())
     };
     let (healthy, all) = split(endpoints.each(call).await);
     printer.health(&healthy)?;

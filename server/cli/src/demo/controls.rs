@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use little_raft_api::etcdserverpb::Member;
-use little_raft_page::frame::Text;
+use little_raft_dashboard::frame::Text;
 use tonic::Status;
 
 use super::replicas::{COUNT, SEATS, State};

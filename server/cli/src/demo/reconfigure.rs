@@ -28,9 +28,9 @@ impl Tour {
 
     async fn add_fourth_replica(&mut self) -> StepResult {
         self.heading("Add a fourth replica");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.join(FOURTH, 0).await?;
-        let joined = begun.elapsed();
+        let joined = started_at.elapsed();
         self.figures.join = Some(joined);
         self.write_through(FOURTH, true);
         self.narrate(&format!(
@@ -47,11 +47,11 @@ impl Tour {
         self.heading("Replace a failed replica");
         self.write_through(FOURTH, false);
         self.stage.replicas().kill(FOURTH);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.remove(FOURTH, 0).await?;
         self.forget(FOURTH)?;
         self.join(FIFTH, 0).await?;
-        let replaced = begun.elapsed();
+        let replaced = started_at.elapsed();
         self.figures.replace = Some(replaced);
         self.write_through(FIFTH, true);
         self.narrate(&format!(
@@ -90,9 +90,9 @@ impl Tour {
             .await
             .ok()?;
         let id = status.header?.member_id;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.stage.clients[from].move_leader(id).await.ok()?;
-        Some((from, to, begun.elapsed()))
+        Some((from, to, started_at.elapsed()))
     }
 
     async fn change_timing(&mut self) -> StepResult {

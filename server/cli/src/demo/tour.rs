@@ -88,7 +88,7 @@ impl Tour {
 
     async fn elect(&mut self) -> StepResult {
         self.heading("Elect a leader");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for which in 0..COUNT {
             self.start(which)?;
         }
@@ -98,7 +98,7 @@ impl Tour {
              startup.\nEach replica votes once per term and syncs its vote to disk first, so a \
              term never has two leaders.",
             leader + 1,
-            ms(begun.elapsed()),
+            ms(started_at.elapsed()),
         ))
         .await;
         Ok(())
@@ -192,13 +192,13 @@ impl Tour {
 
     async fn restart(&mut self, victim: usize) -> StepResult {
         self.heading("Restart the killed replica");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.start(victim)?;
         self.until("the restarted replica to catch up", async || {
             self.has_caught_up(victim).await.then_some(())
         })
         .await?;
-        let catch_up = begun.elapsed();
+        let catch_up = started_at.elapsed();
         self.figures.catch_up = Some(catch_up);
         self.narrate(&format!(
             "Replica {} replayed its log, received the missing entries from the leader, and \
@@ -213,18 +213,18 @@ impl Tour {
     async fn kill_all(&mut self) -> StepResult {
         self.heading("Kill all three at once");
         self.stage.replicas().kill_all();
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for which in 0..COUNT {
             self.start(which)?;
         }
-        let acknowledged = self.acknowledged_since(begun).await?;
+        let acknowledged = self.acknowledged_since(started_at).await?;
         let (leader, term) = self.all_follow().await?;
         self.narrate(&format!(
             "All replicas were killed under load (SIGKILL), leaving only the data on disk.\nAfter \
              a restart, they elected replica {} in term {term}. The next write was acknowledged \
              after {}.",
             leader + 1,
-            bold(&ms(acknowledged - begun)),
+            bold(&ms(acknowledged - started_at)),
         ))
         .await;
         Ok(())
@@ -299,9 +299,9 @@ impl Tour {
         let client = &self.stage.clients[which];
         let (found, latency) = self
             .until("a read", async || {
-                let begun = Instant::now();
+                let started_at = Instant::now();
                 let answer = client.get(key, Duration::from_secs(5)).await;
-                answer.ok().map(|found| (found, begun.elapsed()))
+                answer.ok().map(|found| (found, started_at.elapsed()))
             })
             .await?;
         match found {
@@ -392,13 +392,13 @@ impl Tour {
         what: &'static str,
         mut ask: impl AsyncFnMut() -> Option<T>,
     ) -> Result<T, DemoError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if let Some(answer) = ask().await {
                 return Ok(answer);
             }
             self.all_live()?;
-            if begun.elapsed() > TIMEOUT {
+            if started_at.elapsed() > TIMEOUT {
                 return Err(self.too_long(what));
             }
             tokio::time::sleep(POLL).await;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::StatusResponse;
-use little_raft_page::frame::PageEvent;
+use little_raft_dashboard::frame::PageEvent;
 
 use super::client::Client;
 use super::replicas::{COUNT, Replicas, SEATS, State};

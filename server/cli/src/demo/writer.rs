@@ -148,7 +148,7 @@ impl Shared {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note(&self, key: String, at: usize, begun: Instant, outcome: Outcome) {
+    fn note(&self, key: String, at: usize, started_at: Instant, outcome: Outcome) {
         let mut record = self.record();
         record.ledger.note(key, outcome);
         if !matches!(outcome, Outcome::Acknowledged { .. }) {
@@ -156,9 +156,9 @@ impl Shared {
         }
         let now = Instant::now();
         record.acknowledged_by[at] += 1;
-        record.latencies.push(now - begun);
+        record.latencies.push(now - started_at);
         for index in (0..record.waiting.len()).rev() {
-            if record.waiting[index].since <= begun {
+            if record.waiting[index].since <= started_at {
                 // The caller may have dropped the receiver.
                 let _ = record.waiting.swap_remove(index).sender.send(now);
             }
@@ -173,11 +173,11 @@ async fn write(shared: Arc<Shared>, mut at: usize) {
     while !shared.stopping.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
         let key = format!("{}{number:08}", shared.prefix);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let outcome = shared.clients[at]
             .put(&key, &value_of(&key), patience)
             .await;
-        shared.note(key, at, begun, outcome);
+        shared.note(key, at, started_at, outcome);
         if let Outcome::Acknowledged { .. } = outcome {
             patience = shared.patience;
             stayed += 1;

@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
 use little_raft_api::etcdserverpb::{Member, MemberListRequest};
 use little_raft_api::group::views_client::ViewsClient;
 use little_raft_api::group::{View, WatchViewsRequest};
-use little_raft_page::frame::Frame;
+use little_raft_dashboard::frame::Frame;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{AbortHandle, JoinSet};
 use tonic::Status;

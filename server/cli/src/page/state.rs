@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::Member;
-use little_raft_page::frame::{Condition, Frame, MemberRole, PageEvent, Replica, State};
+use little_raft_dashboard::frame::{Condition, Frame, MemberRole, PageEvent, Replica, State};
 
 use super::members::{Report, Update};
 
@@ -77,7 +77,7 @@ impl ClusterState {
         }
         let is_member = |known: &String| members.iter().any(|member| id(member.id) == *known);
         self.replicas
-            .retain(|known, last| is_member(known) || last.is_heard());
+            .retain(|known, last| is_member(known) || last.is_in_contact());
         for (known, last) in &mut self.replicas {
             if !is_member(known) {
                 last.replica.part = MemberRole::None;
@@ -100,7 +100,7 @@ impl ClusterState {
 
     fn shown(&self, last: &LatestReport) -> Replica {
         let mut replica = last.replica.clone();
-        if !last.is_heard() {
+        if !last.is_in_contact() {
             replica.condition = Condition::Silent;
             // A witness has no client URL, so its state is taken from the leader's report.
             if replica.part == MemberRole::Witness
@@ -116,7 +116,7 @@ impl ClusterState {
 
     /// Returns a follower's last durable index, if the follower is responding to the leader.
     fn flushed_at(&self, id: &str) -> Option<u64> {
-        let leaders = self.replicas.values().filter(|last| last.is_heard());
+        let leaders = self.replicas.values().filter(|last| last.is_in_contact());
         let leaders = leaders.filter(|last| last.replica.state == State::Leader);
         let mut followers = leaders.flat_map(|last| &last.replica.followers);
         followers
@@ -126,7 +126,7 @@ impl ClusterState {
 }
 
 impl LatestReport {
-    fn is_heard(&self) -> bool {
+    fn is_in_contact(&self) -> bool {
         self.last_contact
             .is_some_and(|last_contact| last_contact.elapsed() < SILENCE)
     }
@@ -206,7 +206,7 @@ mod tests {
 
         let mut leader = said("1", 1.0, 1, 7);
         leader.frame.replicas[0].state = State::Leader;
-        let follower = little_raft_page::frame::Follower {
+        let follower = little_raft_dashboard::frame::Follower {
             id: "3".into(),
             flushed: 9,
             ..Default::default()

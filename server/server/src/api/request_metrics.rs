@@ -101,7 +101,7 @@ impl MethodCounters {
         let traces = self.traces.as_ref();
         let mut call = Call {
             method: Arc::clone(method),
-            begun: Instant::now(),
+            started_at: Instant::now(),
             code: CANCELED,
             span: traces.and_then(|tracer| tracer.begin(name, request.headers())),
         };
@@ -128,7 +128,7 @@ fn kind(method: &MethodDescriptor) -> &'static str {
 /// An in-flight request. It is counted as handled when dropped.
 struct Call {
     method: Arc<Method>,
-    begun: Instant,
+    started_at: Instant,
     /// The status code. Defaults to `Canceled`, for requests that are dropped before the response
     /// completes.
     code: usize,
@@ -151,7 +151,7 @@ impl Drop for Call {
             span.end(self.code);
         }
         if let Some(seconds) = &self.method.seconds {
-            seconds.observe(self.begun.elapsed().as_secs_f64());
+            seconds.observe(self.started_at.elapsed().as_secs_f64());
         }
     }
 }

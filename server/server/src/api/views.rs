@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::{Stream, StreamExt, future, stream};
 use little_raft_api::group::views_server;
 use little_raft_api::group::{View, WatchViewsRequest};
-use little_raft_page::frame::Frame;
+use little_raft_dashboard::frame::Frame;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
@@ -59,8 +59,8 @@ impl views_server::Views for ViewsService {
         });
         Ok(Response::new(match self.reader.clone() {
             Some(reader) => {
-                let begun = AuthVersion::of(&reader.auth());
-                Box::pin(until_auth_changes(views, reader, begun))
+                let initial_version = AuthVersion::of(&reader.auth());
+                Box::pin(until_auth_changes(views, reader, initial_version))
             }
             None => Box::pin(views),
         }))
@@ -78,14 +78,14 @@ impl AuthVersion {
     }
 }
 
-/// Ends a stream when the auth state differs from `begun`. Clients that are still authorized can
+/// Ends a stream when the auth state differs from `initial_version`. Clients that are still authorized can
 /// then reconnect.
 pub fn until_auth_changes<S: Stream>(
     stream: S,
     reader: Reader,
-    begun: AuthVersion,
+    initial_version: AuthVersion,
 ) -> impl Stream<Item = S::Item> + use<S> {
-    stream.take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == begun))
+    stream.take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == initial_version))
 }
 
 fn view(frames: &[Arc<Frame>], start: u64) -> Result<View, Status> {

@@ -79,10 +79,10 @@ impl Api {
         self.check_quota(self.reader.cost(&command))?;
         let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
         tokio::spawn(in_current_span(async move {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             // Fails if the caller has disconnected.
             drop(answer.send(node.propose_for(caller, command).await));
-            tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
+            tokio::time::sleep(started_at.elapsed().min(PAUSE_MAX)).await;
             drop(turn);
         }));
         answered.await.map_err(|_| status::stopped())?

@@ -220,14 +220,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oldest_connection_is_evicted_after_grace_period() {
-        let (all, begun) = (AnonymousConnections::new(), Instant::now());
+        let (all, started_at) = (AnonymousConnections::new(), Instant::now());
         let user = all.add(None).await;
         user.succeed();
         let mut anonymous = Vec::new();
         for number in 0..=CONNECTIONS_MAX {
             anonymous.push(all.add(address(number)).await);
         }
-        assert!(begun.elapsed() >= LOGIN_TIME);
+        assert!(started_at.elapsed() >= LOGIN_TIME);
         assert!(anonymous[0].closed.is_cancelled());
         assert!(!anonymous[1].closed.is_cancelled());
         assert!(!user.closed.is_cancelled());
@@ -235,13 +235,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flooding_address_evicts_its_own_connections() {
-        let (all, begun) = (AnonymousConnections::new(), Instant::now());
+        let (all, started_at) = (AnonymousConnections::new(), Instant::now());
         let other = all.add(address(1)).await;
         let mut flood = Vec::new();
         for _ in 0..2 * CONNECTIONS_MAX {
             flood.push(all.add(address(2)).await);
         }
-        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert_eq!(started_at.elapsed(), Duration::ZERO);
         assert!(!other.closed.is_cancelled());
     }
 

@@ -329,7 +329,7 @@ mod tests {
         let mut silent = TcpStream::connect(address)
             .await
             .expect("server should be listening");
-        let begun = Instant::now();
+        let started_at = Instant::now();
         assert_eq!(
             silent
                 .read(&mut [0])
@@ -337,7 +337,10 @@ mod tests {
                 .expect("connection should close cleanly"),
             0
         );
-        assert_eq!(begun.elapsed().as_secs(), FIRST_REQUEST_TIMEOUT.as_secs());
+        assert_eq!(
+            started_at.elapsed().as_secs(),
+            FIRST_REQUEST_TIMEOUT.as_secs()
+        );
         drop(std::fs::remove_dir_all(dir));
     }
 }

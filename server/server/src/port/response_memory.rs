@@ -414,7 +414,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_responses_are_evicted_for_waiting_requests() {
-        let (first, begun) = (MemoryBudget::new(), Instant::now());
+        let (first, started_at) = (MemoryBudget::new(), Instant::now());
         let permit = first.next().try_take(64 * MIB - 1);
         let mut slow = held(permit.expect("budget should be available"), 32 * MIB);
         let mut bodies = Vec::new();
@@ -439,7 +439,7 @@ mod tests {
             () = reading => unreachable!("the read loop never ends"),
         }
         assert!(
-            begun.elapsed() > STALLED,
+            started_at.elapsed() > STALLED,
             "evicted before the grace period ended"
         );
         assert!(

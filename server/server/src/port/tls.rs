@@ -65,7 +65,7 @@ impl Warnings {
     /// Counts a warning and returns whether it should be logged.
     fn count(&self) -> bool {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        period.take_if(|(begun, _)| begun.elapsed() >= Self::PERIOD);
+        period.take_if(|(started_at, _)| started_at.elapsed() >= Self::PERIOD);
         let (_, count) = period.get_or_insert_with(|| (Instant::now(), 0));
         *count = count.saturating_add(1);
         *count <= Self::COUNT_MAX

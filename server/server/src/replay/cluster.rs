@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::status::RaftEvent;
-use little_raft_page::frame::{Condition, Frame};
+use little_raft_dashboard::frame::{Condition, Frame};
 use little_raft_tools::record::PlayError;
 use little_raft_tools::record::playback::{Playback, Record};
 use little_raft_tools::record::player::{Frame as Step, Input, Now, Outputs};
@@ -269,7 +269,7 @@ impl Replica {
     }
 
     /// Returns the replica's dashboard state at `time`, or `None` before its first step.
-    fn show(&self, time: u64) -> Option<little_raft_page::frame::Replica> {
+    fn show(&self, time: u64) -> Option<little_raft_dashboard::frame::Replica> {
         let condition = if self.restarts() {
             Condition::Down
         } else {

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::BytesMut;
 use little_raft::cluster::{Codec, ReplicaId};
-use little_raft_page::frame;
+use little_raft_dashboard::frame;
 use little_raft_tools::record::player::{Body, Format, Message, VoteKind};
 
 use super::replica_view::millis;

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft_page::frame::Recording;
-use little_raft_page::handlers;
+use little_raft_dashboard::frame::Recording;
+use little_raft_dashboard::handlers;
 use little_raft_tools::record::playback::Record;
 use little_raft_tools::record::{self, TimedEvent, simulated};
 use time::OffsetDateTime;

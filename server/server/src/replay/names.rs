@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use little_raft_page::frame::Recording;
+use little_raft_dashboard::frame::Recording;
 use little_raft_tools::record::playback::{Playback, Record};
 use little_raft_tools::record::player::Frame as Step;
 
@@ -74,7 +74,7 @@ fn name_of_dir(dir: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use little_raft_page::frame::{Frame, PageEvent, Replica, Text};
+    use little_raft_dashboard::frame::{Frame, PageEvent, Replica, Text};
 
     use super::*;
 

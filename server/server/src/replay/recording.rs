@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_page::frame::{Frame, Message, PageEvent, Recording, Text};
+use little_raft_dashboard::frame::{Frame, Message, PageEvent, Recording, Text};
 use little_raft_tools::record::playback::Record;
 use little_raft_tools::record::{self, PlayError};
 

@@ -2,7 +2,7 @@
 
 use little_raft::cluster::ReplicaId;
 use little_raft::status;
-use little_raft_page::frame::{Condition, Follower, Log, MemberRole, Replica, Timer};
+use little_raft_dashboard::frame::{Condition, Follower, Log, MemberRole, Replica, Timer};
 use little_raft_tools::record::player::{self, Now, Raft};
 
 use crate::views;

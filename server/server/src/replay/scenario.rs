@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use little_raft::status::Event;
-use little_raft_page::frame::{Condition, Frame, Recording, Replica, State};
+use little_raft_dashboard::frame::{Condition, Frame, Recording, Replica, State};
 use little_raft_tools::record;
 
 use super::replica_view::millis;

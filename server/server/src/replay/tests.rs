@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use little_raft_page::frame::{Condition, Frame, Message, PageEvent, Replica, State};
+use little_raft_dashboard::frame::{Condition, Frame, Message, PageEvent, Replica, State};
 use little_raft_sim::{Histogram, Simulation};
 
 use super::*;
@@ -11,7 +11,7 @@ fn run(seed: u64, faults: &str) -> Recording {
         Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
     simulation.options.replicas = Some((3, 3));
     simulation.options.faults = faults.parse().expect("fault names should be valid");
-    simulation.options.rough_ms = 4_000;
+    simulation.options.fault_ms = 4_000;
     simulation.options.record = true;
     let report = simulation.run(seed);
     assert_eq!(report.violation, None);

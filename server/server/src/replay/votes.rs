@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::Position;
 use little_raft::status::{Event, RaftEvent, State};
-use little_raft_page::frame::Text;
+use little_raft_dashboard::frame::Text;
 use little_raft_tools::record::TimedEvent;
 use little_raft_tools::record::player::{self, Body, Message, VoteKind};
 

@@ -13,7 +13,7 @@ use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
 use little_raft_cli::client::{Connection, TlsArgs};
 use little_raft_cli::page::{ClusterSubscription, follow};
-use little_raft_page::handlers::{About, Mode, events, files};
+use little_raft_dashboard::handlers::{About, Mode, events, files};
 use tokio::sync::Semaphore;
 use tonic::Status;
 

@@ -48,7 +48,7 @@ impl LongScans {
         ScanPermit {
             write_has_waited: &self.write_has_waited,
             not_before,
-            begun: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 }
@@ -58,13 +58,13 @@ impl LongScans {
 pub struct ScanPermit<'a> {
     write_has_waited: &'a AtomicBool,
     not_before: MutexGuard<'a, Option<Instant>>,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Drop for ScanPermit<'_> {
     fn drop(&mut self) {
         if self.write_has_waited.load(Ordering::Relaxed) {
-            *self.not_before = Some(Instant::now() + self.begun.elapsed());
+            *self.not_before = Some(Instant::now() + self.started_at.elapsed());
         }
     }
 }
@@ -179,10 +179,10 @@ mod tests {
         drop(walks.turn());
         assert_eq!(*walks.not_before.lock().unwrap(), None);
         let mut turn = walks.turn();
-        turn.begun -= long;
+        turn.started_at -= long;
         walks.write_waits();
         let ended = Instant::now();
         drop(turn);
-        assert!(walks.turn().begun >= ended + long);
+        assert!(walks.turn().started_at >= ended + long);
     }
 }

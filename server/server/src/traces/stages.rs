@@ -20,11 +20,11 @@ pub(crate) async fn propose<M: RawStateMachine>(
     let Some(call) = CallSpan::current() else {
         return replica.propose(command).await;
     };
-    let begun = (SystemTime::now(), Instant::now());
+    let started_at = (SystemTime::now(), Instant::now());
     let (applied, stopwatch) = replica.propose_timed(command);
     let mut write = Write {
         call,
-        begun,
+        started_at,
         stopwatch,
         is_applied: false,
     };
@@ -39,14 +39,14 @@ struct Write {
     call: CallSpan,
     /// The start time on both the wall clock and the monotonic clock. Both are needed because the
     /// wall clock may jump.
-    begun: (SystemTime, Instant),
+    started_at: (SystemTime, Instant),
     stopwatch: Stopwatch,
     is_applied: bool,
 }
 
 impl Drop for Write {
     fn drop(&mut self) {
-        let (stages, now) = (self.stopwatch.stages(), self.begun.1.elapsed());
+        let (stages, now) = (self.stopwatch.stages(), self.started_at.1.elapsed());
         for (at, &(stage, from)) in stages.iter().enumerate() {
             let end = stages.get(at + 1).map(|(_, start)| *start);
             let name = match stage {
@@ -70,12 +70,12 @@ impl Drop for Write {
 
 impl Write {
     fn add_span(&self, name: &'static str, from: Duration, to: Duration, is_finished: bool) {
-        let (CallSpan { tracer, context }, begun) = (&self.call, self.begun.0);
-        let builder = tracer.span_builder(name).with_start_time(begun + from);
+        let (CallSpan { tracer, context }, started_at) = (&self.call, self.started_at.0);
+        let builder = tracer.span_builder(name).with_start_time(started_at + from);
         let mut span = tracer.build_with_context(builder, context);
         if !is_finished {
             span.set_attribute(KeyValue::new("little_raft.unfinished", true));
         }
-        span.end_with_timestamp(begun + to.max(from));
+        span.end_with_timestamp(started_at + to.max(from));
     }
 }

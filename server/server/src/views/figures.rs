@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use little_raft::status::Event;
-use little_raft_page::frame::ReplicaMetrics;
+use little_raft_dashboard::frame::ReplicaMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum number of latency samples per stage per second, which is enough for representative
@@ -13,7 +13,7 @@ const TIMES_MAX: usize = 4096;
 /// The samples of the current second, and the statistics of the previous one.
 #[derive(Default)]
 pub struct Samples {
-    begun: Option<(Instant, u64)>,
+    started_at: Option<(Instant, u64)>,
     flushes: u64,
     /// Indexed by [`Stage`](little_raft::status::Stage).
     stages: [Vec<Duration>; 4],
@@ -41,11 +41,11 @@ impl Samples {
     /// Returns the statistics of the last full second. `committed` is the current commit index.
     pub fn figures(&mut self, committed: u64) -> Option<ReplicaMetrics> {
         let now = Instant::now();
-        let Some((begun, before)) = self.begun else {
-            self.begun = Some((now, committed));
+        let Some((started_at, before)) = self.started_at else {
+            self.started_at = Some((now, committed));
             return None;
         };
-        let time = now - begun;
+        let time = now - started_at;
         if time >= SECOND {
             let a_second = |count: u64| count as f64 / time.as_secs_f64();
             let mut answered = std::mem::take(&mut self.answered);
@@ -59,7 +59,7 @@ impl Samples {
                 p99: quantile(&mut answered, 0.99),
             });
             self.stages = Default::default();
-            (self.flushes, self.begun) = (0, Some((now, committed)));
+            (self.flushes, self.started_at) = (0, Some((now, committed)));
         }
         self.before.clone()
     }

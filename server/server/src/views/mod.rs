@@ -12,8 +12,8 @@ use std::time::{Duration, SystemTime};
 use futures_util::{Stream, StreamExt};
 use little_raft::cluster::{Member, ReplicaId, Role};
 use little_raft::status::{Event, Follower, State, Status};
-use little_raft_page::feed::{FrameFeed, now};
-use little_raft_page::frame::{self, Frame, Log, MemberRole, PageEvent, Replica, Timer};
+use little_raft_dashboard::feed::{FrameFeed, now};
+use little_raft_dashboard::frame::{self, Frame, Log, MemberRole, PageEvent, Replica, Timer};
 use tokio::sync::{Notify, watch};
 
 use self::figures::Samples;

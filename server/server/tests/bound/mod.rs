@@ -33,12 +33,12 @@ pub fn output(command: &mut Command) -> Output {
 pub fn ended(mut child: Child, bound: Duration) -> Output {
     let stdout = collect(child.stdout.take());
     let stderr = collect(child.stderr.take());
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait().expect("failed to poll the process") {
             break status;
         }
-        if begun.elapsed() > bound {
+        if started_at.elapsed() > bound {
             drop(child.kill());
             drop(child.wait());
             let logged =

@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     async fn learn_ids(&mut self) {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for place in 0..COUNT {
             let peer = self.members[place].address.peer();
             let id = loop {
@@ -76,7 +76,7 @@ impl Cluster {
                     break member.id;
                 }
                 assert!(
-                    begun.elapsed() < RECOVERY_TIMEOUT,
+                    started_at.elapsed() < RECOVERY_TIMEOUT,
                     "the cluster did not start"
                 );
                 tokio::time::sleep(POLL).await;
@@ -191,14 +191,14 @@ impl Cluster {
 
     /// Waits until every server serves requests.
     pub async fn all_serve(&mut self) -> Result<(), String> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for place in 0..COUNT {
             loop {
                 let Err(status) = self.serves(place).await else {
                     break;
                 };
                 self.start_all()?;
-                if begun.elapsed() > RECOVERY_TIMEOUT {
+                if started_at.elapsed() > RECOVERY_TIMEOUT {
                     let name = self.name(place);
                     return Err(format!(
                         "{name} is still unavailable after all faults were cleared: {status}"
@@ -268,14 +268,14 @@ impl Cluster {
     /// Waits until the server in slot `place` is a voter.
     pub async fn votes(&mut self, place: usize) -> Result<(), String> {
         let peer = self.members[place].address.peer();
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             self.check_alive()?;
             let listed = self.speaker(place).member_at(&peer).await;
             if matches!(&listed, Ok(Some(member)) if !member.is_learner) {
                 return Ok(());
             }
-            if begun.elapsed() > RECOVERY_TIMEOUT {
+            if started_at.elapsed() > RECOVERY_TIMEOUT {
                 let name = self.name(place);
                 return Err(format!(
                     "{name} joined but did not become a voter: {listed:?}"
@@ -295,12 +295,12 @@ impl Cluster {
     where
         Answer: Future<Output = Result<T, Status>>,
     {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let others: Vec<usize> = (0..COUNT).filter(|other| *other != place).collect();
         for other in others.iter().cycle() {
             match ask(self.client(*other)).await {
                 Ok(answer) => return Ok(answer),
-                Err(status) if begun.elapsed() > RECOVERY_TIMEOUT => {
+                Err(status) if started_at.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("membership change failed: {status}"));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,

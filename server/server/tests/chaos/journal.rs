@@ -5,7 +5,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 pub struct Journal {
-    begun: Instant,
+    started_at: Instant,
     /// When a link was first degraded, which may raise the election timeouts.
     pub degraded_at: OnceLock<Duration>,
     lines: Mutex<Vec<(Duration, String)>>,
@@ -14,7 +14,7 @@ pub struct Journal {
 impl Journal {
     pub fn new() -> Self {
         Self {
-            begun: Instant::now(),
+            started_at: Instant::now(),
             degraded_at: OnceLock::new(),
             lines: Mutex::default(),
         }
@@ -22,7 +22,7 @@ impl Journal {
 
     /// Returns the time since the run began. Histories use the same clock, in nanoseconds.
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started_at.elapsed()
     }
 
     pub fn note(&self, line: impl Into<String>) {

@@ -142,8 +142,8 @@ impl Member {
         }
         self.may_end = true;
         self.process.request_stop();
-        let begun = Instant::now();
-        while begun.elapsed() < STOP_TIMEOUT {
+        let started_at = Instant::now();
+        while started_at.elapsed() < STOP_TIMEOUT {
             if let Some(ended) = self.ended() {
                 return ended.map(drop);
             }

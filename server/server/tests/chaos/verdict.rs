@@ -40,7 +40,7 @@ async fn last_reads(cluster: &Cluster, history: &[Operation]) -> Result<Vec<Oper
 }
 
 async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation, String> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let called = journal.elapsed();
         let mut store = Store::new(client.clone(), RECOVERY_TIMEOUT);
@@ -55,7 +55,7 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
                 found,
             });
         }
-        if begun.elapsed() > RECOVERY_TIMEOUT {
+        if started_at.elapsed() > RECOVERY_TIMEOUT {
             return Err(format!("cannot read {key} after all faults were cleared"));
         }
     }
@@ -78,7 +78,7 @@ async fn all_kept(client: &Client, kept: &[(String, crate::store::Value)]) -> Re
 
 /// Waits until the local states of all servers are equal.
 async fn all_agree(clients: &[Client]) -> Result<(), String> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let mut differing = BTreeSet::new();
         for client in clients {
@@ -101,7 +101,7 @@ async fn all_agree(clients: &[Client]) -> Result<(), String> {
         if differing.len() == 1 {
             return Ok(());
         }
-        if begun.elapsed() > RECOVERY_TIMEOUT {
+        if started_at.elapsed() > RECOVERY_TIMEOUT {
             return Err("the stores still diverge after all faults were cleared".into());
         }
         tokio::time::sleep(POLL).await;

@@ -25,12 +25,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Sets a long election timeout, so that a busy host does not cause elections.
 pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
     let (heartbeat, election) = (Duration::from_millis(50), Duration::from_secs(10));
-    let begun = Instant::now();
+    let started_at = Instant::now();
     for client in group {
         // The new timing is in effect on a server once that server has responded. Retry on errors,
         // because the request may be rejected during an election.
         while let Err(status) = client.set_timing(heartbeat, election).await {
-            assert!(begun.elapsed() < START_TIMEOUT, "{status}");
+            assert!(started_at.elapsed() < START_TIMEOUT, "{status}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

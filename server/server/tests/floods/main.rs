@@ -150,9 +150,9 @@ struct Measurements {
 /// Sends reads and writes for the duration `time`, then checks that a new client can connect,
 /// authenticate, read and write.
 async fn measure(server: &Server, time: Duration) -> Result<Measurements, Status> {
-    let (mut client, begun) = (WellBehavedClient::connect(server).await?, Instant::now());
+    let (mut client, started_at) = (WellBehavedClient::connect(server).await?, Instant::now());
     let (mut rounds, mut memory) = (Vec::new(), 0);
-    while begun.elapsed() < time {
+    while started_at.elapsed() < time {
         rounds.push(client.round().await?);
         memory = memory.max(server.memory());
         tokio::time::sleep(PAUSE).await;
@@ -210,8 +210,8 @@ impl WellBehavedClient {
 }
 
 async fn timed<T>(call: impl Future<Output = Result<T, Status>>) -> Result<(T, Duration), Status> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let answer = tokio::time::timeout(CALL_TIMEOUT, call).await;
     let answer = answer.map_err(|_| Status::deadline_exceeded("request timed out"))?;
-    Ok((answer?, begun.elapsed()))
+    Ok((answer?, started_at.elapsed()))
 }

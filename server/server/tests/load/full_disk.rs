@@ -11,7 +11,7 @@ use little_raft_cli::demo::replicas::COUNT;
 use tonic::Code;
 
 use crate::concurrency::block_on;
-use crate::kept::Disk;
+use crate::fixtures::Disk;
 use crate::three::TestCluster;
 
 #[test]
@@ -30,7 +30,7 @@ fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
         let full = three.all_follow().await;
         disks[full].fill();
         // These writes use up the space that the log had reserved.
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut number = 0;
         three
             .until("another leader", async |three| {
@@ -51,7 +51,7 @@ fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
             .await;
         println!(
             "leadership moved after {:?} and {number} writes",
-            begun.elapsed()
+            started_at.elapsed()
         );
         three.more(&writer, 100).await;
         disks[full].empty();

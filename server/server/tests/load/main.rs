@@ -9,16 +9,16 @@ mod bound;
 #[path = "../common/mod.rs"]
 mod common;
 mod concurrency;
+mod failover;
+#[path = "../fixtures/mod.rs"]
+mod fixtures;
 #[cfg(target_os = "linux")]
 mod full_disk;
-#[path = "../kept/mod.rs"]
-mod kept;
 mod kill;
 mod progress;
 mod reconfigure;
 mod renewals;
 mod slow_watchers;
-mod survivors;
 mod three;
 mod unknown_peers;
 mod unread;

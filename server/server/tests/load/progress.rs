@@ -50,7 +50,7 @@ async fn write(server: &Server, prefixes: Vec<usize>, backlog: &Semaphore) {
 
 /// A pending progress request.
 struct ProgressRequest {
-    begun: Instant,
+    started_at: Instant,
     /// The minimum revision that the response must report.
     newest: i64,
 }
@@ -67,8 +67,8 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
             _ = ticks.tick() => {
                 let (newest, _) = client.get_all("none", None).await.expect("read should succeed");
                 watches.request_progress().await;
-                let begun = Instant::now();
-                asked.push_back(ProgressRequest { begun, newest });
+                let started_at = Instant::now();
+                asked.push_back(ProgressRequest { started_at, newest });
                 // If the read took longer than the interval, the next tick would already be due,
                 // and the loop would have almost no time left to receive events.
                 ticks.reset();
@@ -87,7 +87,7 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
             answers += 1;
         }
         while let Some(request) = asked.front() {
-            longest = longest.max(request.begun.elapsed());
+            longest = longest.max(request.started_at.elapsed());
             assert!(longest < TIMEOUT, "no progress notification arrived");
             if request.newest > told {
                 break;

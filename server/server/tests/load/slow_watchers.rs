@@ -68,7 +68,7 @@ fn unread_watches_use_little_memory_and_delay_nothing() {
         read.watch(watch("key", "", 0)).await;
         let mut slowest = Duration::ZERO;
         for number in 0..WRITES {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             put(&mut kv, number).await;
             // This panics if the response does not arrive in time.
             let received = read.next().await;
@@ -77,7 +77,7 @@ fn unread_watches_use_little_memory_and_delay_nothing() {
                 .as_ref()
                 .expect("event should have a key");
             assert_eq!(event.value[0], number as u8);
-            slowest = slowest.max(begun.elapsed());
+            slowest = slowest.max(started_at.elapsed());
         }
         let more = server.memory().saturating_sub(before);
         println!(

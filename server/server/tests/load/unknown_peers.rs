@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use crate::common::{Server, disable_elections, free_url};
 use crate::concurrency::block_on;
-use crate::kept::PROGRAM;
+use crate::fixtures::PROGRAM;
 use crate::three::TestCluster;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -177,7 +177,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
             three.replicas.start(which).expect("process should start");
         }
         // Every write completes, even if the leader that appended it to the log is then replaced.
-        let (mut done, mut rejected, begun) = (Vec::new(), vec![first.0], Instant::now());
+        let (mut done, mut rejected, started_at) = (Vec::new(), vec![first.0], Instant::now());
         while let Some(put) = puts.join_next().await {
             let (key, answer) = put.expect("task should not panic");
             match answer {
@@ -190,7 +190,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
             "{} applied, {} rejected, in {:?}",
             done.len(),
             rejected.len(),
-            begun.elapsed()
+            started_at.elapsed()
         );
         assert!(
             !done.is_empty(),

@@ -93,14 +93,17 @@ fn single_key_responses_count_toward_global_limit() {
             key: "key".into(),
             ..RangeRequest::default()
         };
-        let (mut unread, begun) = (Vec::new(), std::time::Instant::now());
+        let (mut unread, started_at) = (Vec::new(), std::time::Instant::now());
         for _ in 0..11 {
             let client = zero_window_client(&server).await;
             for _ in 0..100 {
                 unread.push(ask(client.clone(), key.clone()).await);
             }
         }
-        assert!(begun.elapsed().as_secs() >= 10, "no request was delayed");
+        assert!(
+            started_at.elapsed().as_secs() >= 10,
+            "no request was delayed"
+        );
     });
 }
 

@@ -310,7 +310,7 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
             .contains("still accepts writes: request to object store")
     });
     let is_shown =
-        |replica: &little_raft_page::frame::Replica| replica.archive_behind_since.is_some();
+        |replica: &little_raft_dashboard::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
         frames(&page, "")
             .take(600)

@@ -12,7 +12,7 @@ use little_raft_cli::demo::client::Outcome;
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
 use crate::common::{Server, disable_elections, free_url};
-use crate::kept::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
+use crate::fixtures::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 
 #[test]
 fn port_in_use_is_reported() {
@@ -186,8 +186,8 @@ fn torn_tail_is_truncated() {
     let mut torn = fs::read(&path).expect("path should exist");
     let end = end_of_log(&torn);
     // Simulate a crash during a write, which leaves only the first half of a batch on disk.
-    let begun = b"RLTB and then not all that was to come".repeat(3);
-    torn[end..end + begun.len()].copy_from_slice(&begun);
+    let truncated = b"RLTB and then not all that was to come".repeat(3);
+    torn[end..end + truncated.len()].copy_from_slice(&truncated);
     fs::write(&path, torn).expect("file should be writable");
     kept.is_intact();
     let (path, logged) = (path.display(), kept.0.logged());

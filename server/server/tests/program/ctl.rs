@@ -16,11 +16,14 @@ pub fn text(bytes: &[u8]) -> String {
 }
 
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
         // Back off, because many conditions start a process.
-        let backoff = begun.elapsed() / 2;
+        let backoff = started_at.elapsed() / 2;
         std::thread::sleep(backoff.clamp(Duration::from_millis(20), Duration::from_millis(400)));
     }
 }

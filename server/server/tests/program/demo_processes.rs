@@ -55,10 +55,10 @@ impl Demo {
     }
 
     fn tells_within(&self, text: &str, timeout: Duration) -> String {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut told = String::new();
         while !told.contains(text) {
-            let left = timeout.saturating_sub(begun.elapsed());
+            let left = timeout.saturating_sub(started_at.elapsed());
             match self.lines.recv_timeout(left) {
                 Ok(line) => told = told + &line + "\n",
                 Err(error) => panic!("waiting for {text:?}: {error}; output: {told}"),
@@ -154,9 +154,12 @@ fn children(of: &Child) -> Vec<Pid> {
 }
 
 fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting until {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting until {what}"
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -1,5 +1,5 @@
 //! Sends the same script to a real etcd and to our server. The responses must be equal, except for
-//! IDs and terms. Random requests are tested in `random_stories`.
+//! IDs and terms. Random requests are tested in `random_differential`.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as printed by `.ci/install-etcd`. The tests are
 //! skipped if it is not set.

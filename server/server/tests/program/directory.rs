@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::bound::output;
 use crate::common::free_url;
 use crate::ctl::{self, soon};
-use crate::kept::{FailedStart, PROGRAM, SeededServer};
+use crate::fixtures::{FailedStart, PROGRAM, SeededServer};
 
 /// A failed start must not leave a data directory behind, because that directory would record
 /// members that never existed.
@@ -59,9 +59,9 @@ fn server_killed_during_bootstrap_starts_again() {
 }
 
 fn until_there(path: &Path) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !path.exists() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{path:?}");
+        assert!(started_at.elapsed() < Duration::from_secs(20), "{path:?}");
         thread::sleep(Duration::from_micros(100));
     }
 }

@@ -13,7 +13,7 @@ use crate::bound::block_on;
 use crate::common::skipped::skipped;
 use crate::common::{Server, disable_elections, free_url};
 use crate::ctl::soon;
-use crate::kept::PROGRAM;
+use crate::fixtures::PROGRAM;
 
 const WRITES: usize = 40;
 
@@ -72,9 +72,9 @@ fn flushed(thread: &str, key: &str) -> Option<f64> {
     calls.find(|line| line.contains(" pwrite64(") && line.contains(key))?;
     let flush = calls.next().filter(|line| line.contains(" fdatasync("))?;
     let (call, took) = flush.strip_suffix('>')?.rsplit_once('<')?;
-    let (begun, call) = call.split_once(' ')?;
+    let (started_at, call) = call.split_once(' ')?;
     let is_done = call.contains(") = 0 ");
-    let over = begun.parse::<f64>().ok()? + took.parse::<f64>().ok()?;
+    let over = started_at.parse::<f64>().ok()? + took.parse::<f64>().ok()?;
     is_done.then_some(over)
 }
 

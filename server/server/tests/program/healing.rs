@@ -15,7 +15,7 @@ use little_raft_server::store::{Store, encode};
 
 use crate::common::{Server, http};
 use crate::ctl::{ctl, members, soon, until};
-use crate::kept::Disk;
+use crate::fixtures::Disk;
 
 const VALUE: &str = "a value that is found in the files";
 const REPAIRED: &str = "repair finished after";
@@ -253,8 +253,8 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
     }
     // Without their member files, the two servers would bootstrap a new cluster after ten seconds.
     let both = format!("{},{}", three[0].client_url, three[1].client_url);
-    let begun = std::time::Instant::now();
-    while begun.elapsed().as_secs() < 13 {
+    let started_at = std::time::Instant::now();
+    while started_at.elapsed().as_secs() < 13 {
         let put = ctl(&[
             "--endpoints",
             &both,

@@ -29,6 +29,8 @@ mod documented;
 mod etcd_format;
 mod etcd_migration;
 mod expiry;
+#[path = "../fixtures/mod.rs"]
+mod fixtures;
 #[cfg(target_os = "linux")]
 mod flushed;
 mod gateway;
@@ -37,8 +39,6 @@ mod healing;
 mod hostile;
 mod hostile_clients;
 mod jwt_keys;
-#[path = "../kept/mod.rs"]
-mod kept;
 mod late_boot;
 mod leases;
 mod lock_commands;
@@ -54,7 +54,7 @@ mod private_files;
 #[allow(dead_code)] // shared with another test
 #[path = "../chaos/random.rs"]
 mod random;
-mod random_stories;
+mod random_differential;
 mod range_stream;
 mod recover;
 mod rejoining;

@@ -129,7 +129,7 @@ fn write_is_counted_and_each_stage_is_timed() {
         client.put("", "1", TIMEOUT).await;
     });
     let address = pages.trim_start_matches("http://");
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let after = loop {
         let page = http(address, "/metrics");
         let counts = ["OK", "InvalidArgument"].map(|code| value(&page, &calls(code)));
@@ -137,7 +137,7 @@ fn write_is_counted_and_each_stage_is_timed() {
             break page;
         }
         // A request is counted just after its response is sent.
-        assert!(begun.elapsed() < TIMEOUT, "{counts:?}");
+        assert!(started_at.elapsed() < TIMEOUT, "{counts:?}");
     };
     for stage in ["queued", "flushed", "committed", "applied"] {
         let series = format!("little_raft_write_stage_seconds_count{{stage=\"{stage}\"}}");

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use crate::bound::block_on;
 use crate::common::Server;
 use crate::ctl::until;
-use crate::kept::Disk;
+use crate::fixtures::Disk;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of the disk. A smaller disk would get a smaller reserve.
@@ -100,9 +100,9 @@ async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
 }
 
 async fn until_there_is_room(kv: &mut KvClient<Channel>) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while let Err(status) = put(kv, "more").await {
-        assert!(begun.elapsed() < TIMEOUT, "{status}");
+        assert!(started_at.elapsed() < TIMEOUT, "{status}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

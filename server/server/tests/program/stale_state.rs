@@ -52,9 +52,9 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
 
 /// Performs a read and starts a watch concurrently.
 async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
-    let (read, (watches, begun)) =
+    let (read, (watches, start_revision)) =
         tokio::join!(read_local(channel.clone()), watch_from_now(channel));
-    (read, watches, begun)
+    (read, watches, start_revision)
 }
 
 /// Starts the last member while the other members are paused, sends it a read and a watch request,
@@ -90,12 +90,12 @@ fn p75_restarted_member_serves_no_stale_reads_or_watches() {
         let value = kill.to_string();
         let written = write(&others, &value);
         block_on(async {
-            let (read, mut watches, begun) = ask_first(&mut three).await;
+            let (read, mut watches, start_revision) = ask_first(&mut three).await;
             let read = read.kvs.first().map(|kv| kv.value.clone());
             assert_eq!(read, Some(value.into()));
             assert!(
-                begun >= written,
-                "watch started at {begun}, before revision {written}"
+                start_revision >= written,
+                "watch started at {start_revision}, before revision {written}"
             );
             soon(&others, &["put", "next", "x"]);
             let events = watches.next().await.events;
@@ -139,10 +139,10 @@ fn p75_readded_wiped_member_never_returns_empty_state() {
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
-    let (read, _, begun) = block_on(async { ask(three[2].channel().await).await });
+    let (read, _, start_revision) = block_on(async { ask(three[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
     assert!(
-        begun >= written,
-        "watch started at {begun}, before revision {written}"
+        start_revision >= written,
+        "watch started at {start_revision}, before revision {written}"
     );
 }

@@ -24,14 +24,17 @@ fn text(bytes: &[u8]) -> String {
 }
 
 fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(begun.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
         std::thread::sleep(
-            begun
+            started_at
                 .elapsed()
                 .clamp(Duration::from_millis(20), Duration::from_millis(200)),
         );
@@ -100,7 +103,7 @@ fn all_keys(server: &Server) -> usize {
 
 /// Writes all keys and waits for each acknowledgement.
 fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     block_on(async {
         let mut kv = server.kv().await;
         for key in keys {
@@ -110,7 +113,7 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
                 ..PutRequest::default()
             };
             while let Err(status) = kv.put(request.clone()).await {
-                assert!(begun.elapsed() < TIMEOUT, "{status}");
+                assert!(started_at.elapsed() < TIMEOUT, "{status}");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
@@ -320,9 +323,12 @@ fn wiped_witness_is_ready_only_once_it_votes() {
     three[WITNESS].restart();
     until("the witness's port", || status(&three[WITNESS]));
     // Poll without a backoff, because the witness is a learner only briefly.
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !is_ready(&three[WITNESS]) {
-        assert!(begun.elapsed() < TIMEOUT, "the witness should become ready");
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "the witness should become ready"
+        );
         std::thread::sleep(Duration::from_millis(5));
     }
     three[1].kill();

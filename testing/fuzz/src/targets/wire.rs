@@ -122,7 +122,7 @@ fn hello(u: &mut Unstructured<'_>) -> Result<Hello> {
         cluster: number(u)?,
         replica: ReplicaId(number(u)?),
         directory_id: number(u)?,
-        boot: number(u)?,
+        incarnation: number(u)?,
     })
 }
 

@@ -90,7 +90,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     /// Returns the description that the replica gives to its peers.
-    pub(super) fn about(&self) -> PeerReply {
+    pub(super) fn peer_info(&self) -> PeerReply {
         let raft = self.raft();
         PeerReply {
             cluster: raft.config().cluster,

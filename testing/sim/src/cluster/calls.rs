@@ -50,20 +50,20 @@ impl Call {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Captures the current state of a replica, or returns `None` if it does not serve clients.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
-        let seat = self.hosts.get(&id)?;
-        let running = seat.running.as_ref().filter(|_| self.serves_clients(id))?;
+        let host = self.hosts.get(&id)?;
+        let running = host.running.as_ref().filter(|_| self.serves_clients(id))?;
         Some(Call {
             incarnation: Incarnation {
                 id,
-                start: seat.start,
+                start: host.start,
             },
-            at: seat.clock.shows(self.now),
-            within: seat.setup.engine.timeout,
+            at: host.clock.shows(self.now),
+            within: host.setup.engine.timeout,
             installs: running.installs(),
             term: running.raft().term(),
             version: self.ledger.open().upgrade.version,
             only_in: None,
-            is_lagging: seat.is_slow && running.raft().applied() < running.raft().committed(),
+            is_lagging: host.is_slow && running.raft().applied() < running.raft().committed(),
         })
     }
 

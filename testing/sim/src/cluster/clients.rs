@@ -9,7 +9,7 @@ use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::raw::{Bytes, RawStateMachine};
 use little_raft::request::{Once, Session};
 use little_raft_core::{Codec, EntryKind};
-use little_raft_engine::{Answer, EngineInput, SessionCommand, Submission, Waiter};
+use little_raft_engine::{EngineInput, Responder, SessionCommand, Submission, Waiter};
 
 use super::calls::{Call, check_order};
 use super::history::History;
@@ -171,7 +171,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     fn query_leader(&self) -> (EngineInput<Probe<M>>, Operation<M>) {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let query = Bytes::from_static(b"how far is all?");
         (
             EngineInput::Query(query, answer),
@@ -216,7 +216,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> (EngineInput<Probe<M>>, Operation<M>) {
-        let (tag, (answer, pending)) = (self.tag(), Answer::new());
+        let (tag, (answer, pending)) = (self.tag(), Responder::new());
         let mut proposal =
             Submission::command(padded(tag, &workload(random), self.padding), answer);
         (proposal.term, proposal.within) = (term, Some(call.within));
@@ -234,7 +234,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         let is_over = random.chance(30);
         let session = self.session.as_mut().filter(|_| !is_over);
         let Some(session) = session else {
-            let (answer, pending) = Answer::new();
+            let (answer, pending) = Responder::new();
             let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
             return (EngineInput::Propose(proposal), Operation::Register(pending));
@@ -250,7 +250,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 (tag, once, tagged(tag, &workload(random)))
             }
         };
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let payload = SessionCommand::Once(once, command.clone());
         let waiter = Waiter::Response(answer);
         let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);

@@ -140,7 +140,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .copied()
             .filter(|peer| *peer != id);
         let replicas = others.filter_map(|peer| self.reachable(id, peer));
-        let replies = replicas.map(|replica| replica.about());
+        let replies = replicas.map(|replica| replica.peer_info());
         let is_known = |reply: &PeerReply| !joins || reply.cluster == bootstrap.cluster;
         replies.filter(is_known).collect()
     }

@@ -8,7 +8,7 @@ use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::message::{Body, RequestVote, VoteKind};
 use little_raft_core::{Change, Input, Position, Role};
-use little_raft_engine::{Answer, ChangeRequest, EngineInput};
+use little_raft_engine::{ChangeRequest, EngineInput, Responder};
 
 use super::conditions;
 use super::disk::Failure;
@@ -254,11 +254,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn end(&mut self, id: u64) {
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        seat.repair = None;
-        seat.foreign_peers.clear();
-        if let Some(running) = seat.running.take() {
-            running.end_in_the_middle(&seat.disk, &mut self.random);
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        host.repair = None;
+        host.foreign_peers.clear();
+        if let Some(running) = host.running.take() {
+            running.end_in_the_middle(&host.disk, &mut self.random);
             self.report_crash(id);
         }
     }
@@ -285,12 +285,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn repair(&mut self, id: u64) {
         self.cut.retain(|(from, to)| *from != id && *to != id);
-        if let Some(seat) = self.hosts.get_mut(&id) {
-            seat.is_slow = false;
-            seat.is_far = false;
-            seat.disk.set_room(None);
-            seat.disk.fail_reads(None);
-            seat.running
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.is_slow = false;
+            host.is_far = false;
+            host.disk.set_room(None);
+            host.disk.fail_reads(None);
+            host.running
                 .iter_mut()
                 .for_each(|replica| replica.delay_reads(false));
             self.note_failed_reads(id, "read error while running");
@@ -402,13 +402,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .last()
             .expect("at least one replica should exist")
             + 1;
-        self.seat(new, Vec::new(), is_witness);
+        self.add_replica(new, Vec::new(), is_witness);
         self.start(new);
         new
     }
 
     pub(super) fn propose_change(&mut self, by: u64, changes: Vec<Change>, expecting: Option<u64>) {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let replaces = changes
             .iter()
             .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));

@@ -115,8 +115,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let kept = self.begin_last_copy(last);
         for id in &wiped {
             let directory_id = self.random.next() | 1;
-            let seat = self.hosts.get_mut(id).expect("replica should exist");
-            seat.setup.bootstrap.directory_id = directory_id;
+            let host = self.hosts.get_mut(id).expect("replica should exist");
+            host.setup.bootstrap.directory_id = directory_id;
             self.replace_disk(*id, SimDisk::default());
         }
         let others: Vec<u64> = self
@@ -163,9 +163,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn replace_disk(&mut self, id: u64, disk: SimDisk) {
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        seat.disk = disk;
-        seat.durable.forget();
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        host.disk = disk;
+        host.durable.forget();
     }
 
     pub(super) fn in_any_order(&mut self, mut ids: Vec<u64>) -> Vec<u64> {
@@ -221,13 +221,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks that replica `last` has stopped, and that its error reports that the other replicas
     /// have lost entries.
     fn check_cause(&self, last: u64) -> Result<(), Violation> {
-        let seat = &self.hosts[&last];
-        let names_it = seat.last_error.contains("have lost committed entries");
+        let host = &self.hosts[&last];
+        let names_it = host.last_error.contains("have lost committed entries");
         self.ensure(
-            seat.running.is_none() && names_it,
+            host.running.is_none() && names_it,
             "last copy stops",
             || {
-                let words = &seat.last_error;
+                let words = &host.last_error;
                 format!(
                     "the other replicas lost entries that {last} has, but the last error of \
                      {last} is {words:?}"

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::RawStateMachine;
-use little_raft_engine::{Answer, EngineInput, TransferRequest};
+use little_raft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::fault::Fault;
 use super::world::World;
@@ -50,8 +50,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(self.election_nanos() / 6)?;
         }
         self.break_down(leader, Fault::Kill);
-        let seat = self.hosts.get_mut(&leader).expect("leader should exist");
-        seat.setup.tail_bytes = 0;
+        let host = self.hosts.get_mut(&leader).expect("leader should exist");
+        host.setup.tail_bytes = 0;
         self.start(leader);
         self.delay_reads(leader, true);
         // The other replicas cannot reach each other, so only this replica can be elected.
@@ -87,7 +87,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// again to send them to the partitioned follower.
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.handovers.push((successor, pending));
         let to = Some(ReplicaId(leader));
         let request = TransferRequest { to, answer };
@@ -97,8 +97,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn delay_reads(&mut self, id: u64, are_delayed: bool) {
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        if let Some(running) = &mut seat.running {
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        if let Some(running) = &mut host.running {
             running.delay_reads(are_delayed);
         }
     }

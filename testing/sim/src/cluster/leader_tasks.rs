@@ -8,7 +8,7 @@ use little_raft::Pending;
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft_engine::{Answer, EngineInput, ReadTask, Submission, Wait};
+use little_raft_engine::{EngineInput, ReadTask, Responder, Submission, Wait};
 
 use super::probe::Probe;
 use super::world::{SimEvent, World};
@@ -48,7 +48,7 @@ pub(super) struct RunningTasks<M: RawStateMachine> {
     open: Vec<(u64, Pending<M::Response, ProposeError>)>,
 }
 
-struct Find<M>(TaskFactory<M>, Answer<Box<dyn LeaderTasks>, ReadError>);
+struct Find<M>(TaskFactory<M>, Responder<Box<dyn LeaderTasks>, ReadError>);
 
 impl<M: RawStateMachine> ReadTask<Probe<M>> for Find<M> {
     fn run(self: Box<Self>, machine: &Probe<M>, _: u64) {
@@ -70,13 +70,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let running = self.running().filter(|id| !self.hosts[id].setup.is_witness);
         for id in running.collect::<Vec<_>>() {
-            let seat = self.hosts.get_mut(&id).expect("replica should exist");
-            let running = seat.running.as_mut().expect("replica should be running");
+            let host = self.hosts.get_mut(&id).expect("replica should exist");
+            let running = host.running.as_mut().expect("replica should be running");
             let (progress, known) = (running.progress(), running.on_duty().take());
             if progress.state != State::Leader {
                 continue;
             }
-            let now = seat.clock.shows(self.now);
+            let now = host.clock.shows(self.now);
             let (term, time) = (progress.term, now.wrapping_add(running.time_ahead()));
             let on_duty = match known.filter(|on_duty| on_duty.term == term) {
                 Some(mut on_duty) => {
@@ -85,7 +85,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     on_duty
                 }
                 None => {
-                    let (answer, pending) = Answer::new();
+                    let (answer, pending) = Responder::new();
                     let find = Find(finder.clone(), answer);
                     self.give(id, EngineInput::Read(Box::new(find)));
                     RunningTasks {
@@ -99,7 +99,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let running = self
                 .hosts
                 .get_mut(&id)
-                .and_then(|seat| seat.running.as_mut());
+                .and_then(|host| host.running.as_mut());
             *running.expect("replica should be running").on_duty() = Some(on_duty);
         }
         self.at(INTERVAL, SimEvent::RunLeaderTasks);
@@ -109,7 +109,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let duties = on_duty.duties.iter_mut();
         for (number, command) in duties.flat_map(|duties| duties.due(time)) {
             self.reach("background task proposed");
-            let (answer, pending) = Answer::new();
+            let (answer, pending) = Responder::new();
             let mut submission = Submission::command(self.clients.tag_unchecked(&command), answer);
             submission.term = Some(on_duty.term);
             self.give(id, EngineInput::Propose(submission));
@@ -124,8 +124,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.pass(REST)?;
         let leader = self.leader().and_then(|id| self.hosts.get_mut(&id));
-        let leader = leader.filter(|seat| !seat.setup.is_witness);
-        let leader = leader.and_then(|seat| seat.running.as_mut());
+        let leader = leader.filter(|host| !host.setup.is_witness);
+        let leader = leader.and_then(|host| host.running.as_mut());
         let on_duty = leader.and_then(|leader| leader.on_duty().as_ref());
         let left = match on_duty.and_then(|on_duty| on_duty.duties.as_ref()) {
             None => Some("no leader is running the background tasks".into()),

@@ -65,7 +65,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_settled = members.contains(&id) && self.is_unchanging();
         let newest = self.checks.members();
-        let knows_members = |member: &u64| match self.hosts.get(member).map(|seat| &seat.running) {
+        let knows_members = |member: &u64| match self.hosts.get(member).map(|host| &host.running) {
             Some(Some(running)) => {
                 // Require the membership to be durable, because it could otherwise be lost in a
                 // crash.
@@ -105,11 +105,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.end(id);
         self.replace_disk(id, SimDisk::default());
         self.give_new_directory(id);
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        if seat.setup.bootstrap.initial_members.len() == 1 {
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        if host.setup.bootstrap.initial_members.len() == 1 {
             // If this replica is the only initial member, it would bootstrap the cluster again, so
             // start it as a new member instead.
-            seat.setup.bootstrap.initial_members.clear();
+            host.setup.bootstrap.initial_members.clear();
         }
         self.data_loss = Some(DataLoss::Lost(id));
         self.down(id);
@@ -190,7 +190,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
-        let (_, recorded) = self.hosts[&id].keeper.as_ref()?;
+        let (_, recorded) = self.hosts[&id].member_file.as_ref()?;
         Some(&recorded.as_ref()?.members)
     }
 
@@ -246,18 +246,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.can_be_spared(id) {
             return;
         }
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        let running = seat.running.as_mut().expect("replica should be running");
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        let running = host.running.as_mut().expect("replica should be running");
         if running.rest().is_err() {
             return;
         }
-        let path = self.random.pick(&seat.disk.paths());
+        let path = self.random.pick(&host.disk.paths());
         let damage = if path.starts_with(LOG_DIR) {
             self.random.pick(&Corruption::ALL)
         } else {
             Corruption::Bit
         };
-        if let Some(at) = damage.inject(&seat.disk, &path, &mut self.random) {
+        if let Some(at) = damage.inject(&host.disk, &path, &mut self.random) {
             self.reach(damage.name());
             let file = path.display();
             self.log_event(format!("{damage:?} at byte {at} of {file} of {id}"));
@@ -348,9 +348,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.change(id, vec![Change::Remove(ReplicaId(id))]);
             }
             Some(DataLoss::Lost(id)) => {
-                let seat = self.hosts.get_mut(&id).expect("replica should exist");
-                (seat.running, seat.is_gone) = (None, true);
-                let is_witness = seat.setup.is_witness;
+                let host = self.hosts.get_mut(&id).expect("replica should exist");
+                (host.running, host.is_gone) = (None, true);
+                let is_witness = host.setup.is_witness;
                 // Do not reuse the ID if replicas can move. The new replica would be added at the
                 // address that was originally assigned to this ID, and another replica may have
                 // moved to that address in the meantime.
@@ -409,9 +409,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Requests this change through any member except `about`.
-    fn change(&mut self, about: u64, changes: Vec<Change>) {
-        if let Some(by) = self.other_member(about) {
+    /// Requests this change through any member except `peer_info`.
+    fn change(&mut self, peer_info: u64, changes: Vec<Change>) {
+        if let Some(by) = self.other_member(peer_info) {
             self.propose_change(by, changes, None);
         }
     }

@@ -126,7 +126,7 @@ pub struct Failed {
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Options {
-            faults, rough_ms, ..
+            faults, fault_ms, ..
         } = &self.options;
         let (seed, seconds) = (self.seed, self.virtual_nanos as f64 / 1e9);
         write!(
@@ -134,7 +134,7 @@ impl fmt::Display for Failed {
             "seed {seed}, after {seconds:.3} s: {}: {}",
             self.invariant, self.what
         )?;
-        write!(f, "\nShrunk to {rough_ms} ms with these faults: {faults}.")?;
+        write!(f, "\nShrunk to {fault_ms} ms with these faults: {faults}.")?;
         let command = repeat::command(seed, &self.options);
         write!(f, "\nReproduce it with: {command}")
     }

@@ -10,8 +10,8 @@ use little_raft::cluster::{Membership, ReplicaId};
 use little_raft::error::MembersError;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
-use little_raft_engine::{Answer, ChangeRequest, EngineInput, check_expected, may_be_expected};
-use little_raft_net::{Addresses, Answered, Report};
+use little_raft_engine::{ChangeRequest, EngineInput, Responder, check_expected, may_be_expected};
+use little_raft_net::{Addresses, DialOutcome, Report};
 
 use super::fault::Fault;
 use super::world::{SimEvent, World, address};
@@ -65,8 +65,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn runs(&self, id: u64) -> bool {
-        let seat = self.hosts.get(&id);
-        seat.is_some_and(|seat| seat.running.is_some())
+        let host = self.hosts.get(&id);
+        host.is_some_and(|host| host.running.is_some())
     }
 
     /// Clears the connections and the stored peer addresses of a replica that has restarted, and
@@ -124,7 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Adopts the addresses in the membership, closes connections to outdated addresses, and
     /// returns the member IDs.
     fn look_up_members(&mut self, from: u64) -> Vec<u64> {
-        let Some(running) = self.hosts.get(&from).and_then(|seat| seat.running.as_ref()) else {
+        let Some(running) = self.hosts.get(&from).and_then(|host| host.running.as_ref()) else {
             return Vec::new();
         };
         let members = &running.membership().members;
@@ -160,9 +160,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 !is_cut && self.runs(*id)
             };
             match there.find(|(id, _)| answers(id)) {
-                Some((id, _)) if *id == to => Answered::Wanted(()),
-                Some(_) => Answered::Another,
-                None => Answered::Nobody,
+                Some((id, _)) if *id == to => DialOutcome::Wanted(()),
+                Some(_) => DialOutcome::Another,
+                None => DialOutcome::Nobody,
             }
         });
         found.map(|(_, address)| address)
@@ -186,10 +186,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn greet(&mut self, from: u64, to: u64) {
         let report = Report {
             replica: ReplicaId(from),
-            boot: self.hosts[&from].start,
+            incarnation: self.hosts[&from].start,
             address: self.network.home(from).address.clone(),
         };
-        self.network.home(to).known.hear(report);
+        self.network.home(to).known.record_address(report);
         self.tell_reports(from, to);
     }
 
@@ -198,7 +198,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let dialer = &mut self.network.home(from).known;
         for report in reports {
             if dialer.recorded(report.replica).is_some() {
-                dialer.hear(report);
+                dialer.record_address(report);
             }
         }
     }
@@ -307,7 +307,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .last()
             .expect("at least one replica should exist")
             + 1;
-        self.seat(new, Vec::new(), is_witness);
+        self.add_replica(new, Vec::new(), is_witness);
         self.ask_to_join(new, asked);
     }
 
@@ -315,7 +315,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Change::Add(newcomer) = self.joining(id) else {
             unreachable!("`joining` returns `Change::Add`");
         };
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let request = ChangeRequest {
             changes: vec![Change::Add(newcomer)],
             expecting: None,

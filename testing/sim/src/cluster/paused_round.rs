@@ -19,9 +19,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             _ => None,
         });
         let round = rounds.max().unwrap_or(0);
-        let seat = self.hosts.get_mut(&id).expect("replica should be running");
-        let begins = round > seat.read_round;
-        seat.read_round = seat.read_round.max(round);
+        let host = self.hosts.get_mut(&id).expect("replica should be running");
+        let begins = round > host.read_round;
+        host.read_round = host.read_round.max(round);
         let may_be = self.injects_faults && self.faults.allows(Fault::Pause);
         if !begins || !may_be || !self.random.chance(10) {
             return;

@@ -61,8 +61,8 @@ impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
-    fn about(&self, peer: &Member) -> Result<PeerReply, HealError> {
-        Ok(self.replica(peer)?.about())
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
+        Ok(self.replica(peer)?.peer_info())
     }
 
     fn members(&self, peer: &Member) -> Option<Membership> {

@@ -6,7 +6,7 @@ use little_raft::Pending;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
-use little_raft_engine::{Answer, ReadTask, Wait};
+use little_raft_engine::{ReadTask, Responder, Wait};
 
 use super::clients::Operation;
 use super::probe::Probe;
@@ -26,11 +26,11 @@ pub(super) struct Read {
     pending: Pending<u64, ReadError>,
 }
 
-struct AppliedIndexRead(Answer<u64, ReadError>);
+struct AppliedIndexRead(Responder<u64, ReadError>);
 
 /// Creates a read that returns the applied index it observes.
 pub(super) fn look<M>() -> (Pending<u64, ReadError>, Box<dyn ReadTask<Probe<M>>>) {
-    let (answer, pending) = Answer::new();
+    let (answer, pending) = Responder::new();
     (pending, Box::new(AppliedIndexRead(answer)))
 }
 
@@ -87,17 +87,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // A new leader counts its election as contact with the cluster, but a slow disk may have
         // delayed the election until well after the votes arrived.
         let campaign = 2 * self.election_nanos();
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        let Some(running) = &mut seat.running else {
+        let Some(running) = &mut host.running else {
             return;
         };
         let (read, task) = Read::new("stale reads", running.applied());
         running.read_stale(task);
         let contact = running.progress().contact;
         let is_alone = running.membership().voters().eq([ReplicaId(id)]);
-        let heard = seat.clock.shows(seat.heard);
+        let heard = host.clock.shows(host.heard);
         if contact > heard + campaign + SLACK_NANOS && !is_alone {
             let late = (contact - heard) / MILLI;
             let text = format!(

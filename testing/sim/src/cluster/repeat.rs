@@ -40,18 +40,18 @@ pub(super) fn wanted() -> Option<(u64, Options)> {
 
 fn encode(seed: u64, options: &Options) -> String {
     let (low, high) = options.replicas.unwrap_or((0, 0));
-    let (faults, rough_ms) = (&options.faults, options.rough_ms);
-    format!("{seed}:{rough_ms}:{low}:{high}:{faults}")
+    let (faults, fault_ms) = (&options.faults, options.fault_ms);
+    format!("{seed}:{fault_ms}:{low}:{high}:{faults}")
 }
 
 fn decode(run: &str) -> Option<(u64, Options)> {
     let mut parts = run.splitn(5, ':');
     let mut number = || parts.next()?.parse().ok();
-    let (seed, rough_ms, low, high) = (number()?, number()?, number()?, number()?);
+    let (seed, fault_ms, low, high) = (number()?, number()?, number()?, number()?);
     let options = Options {
         replicas: (low > 0).then_some((low, high)),
         faults: parts.next()?.parse().ok()?,
-        rough_ms,
+        fault_ms,
         trace: true,
         ..Options::default()
     };
@@ -69,7 +69,7 @@ mod tests {
             faults: "kill,all-lose-power"
                 .parse()
                 .expect("fault names should be valid"),
-            rough_ms: 5_333,
+            fault_ms: 5_333,
             trace: true,
             ..Options::default()
         };

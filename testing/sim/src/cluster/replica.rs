@@ -14,7 +14,7 @@ use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
 use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::internals::{
-    Campaign, PoisonEntries, SkipFacts, SkipNotes, SkipStep, WalStorage, staged,
+    Campaign, PoisonEntries, SkipFacts, SkipMarkers, SkipStep, WalStorage, staged,
 };
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
@@ -97,7 +97,7 @@ pub(super) struct Replica<M: RawStateMachine> {
     files: FileWorker,
     pub(super) scrubber: Scrubber,
     applier: Applier<M>,
-    notes: SkipNotes,
+    markers: SkipMarkers,
     /// The poison entries that must be handled before the applier runs.
     poison: Option<PoisonEntries>,
     snapshots: Arc<dyn SnapshotFiles>,
@@ -201,7 +201,7 @@ impl<M: RawStateMachine> Replica<M> {
         let opening = StartingReplica::open(storage, &setup.bootstrap, &mut machine, now)?;
         let identity = opening.identity().clone();
         let config = config(Config::new(&identity));
-        let begun = opening.begin(machine, config, setup.engine, setup.applier, now);
+        let parts = opening.begin(machine, config, setup.engine, setup.applier, now);
         let ReplicaParts {
             mut engine,
             log,
@@ -209,10 +209,10 @@ impl<M: RawStateMachine> Replica<M> {
             applier,
             snapshots,
             scrubber,
-        } = begun?;
+        } = parts?;
         files.snapshots = staged(snapshots.clone(), applier.machine());
-        let notes = skip_notes(disk);
-        let poison = PoisonEntries::read(notes.clone()).map_err(io::Error::other);
+        let markers = skip_markers(disk);
+        let poison = PoisonEntries::read(markers.clone()).map_err(io::Error::other);
         let poison = Some(poison.map_err(StorageError::from)?).filter(|it| !it.is_empty());
         if setup.is_recorded {
             engine.record(now);
@@ -224,7 +224,7 @@ impl<M: RawStateMachine> Replica<M> {
             files,
             scrubber,
             applier,
-            notes,
+            markers,
             poison,
             snapshots,
             chunk_bytes: setup.chunk_bytes,
@@ -480,7 +480,7 @@ impl<M: RawStateMachine> Replica<M> {
         let mut output = StepOutput::default();
         if let EngineInput::ChunkStored(StoredChunk { from, reply, .. }) = &input {
             if let (true, SnapshotOutcome::Stored(length)) = (is_question, reply.outcome) {
-                output.reached = Some(begun(length, self.received_from, *from));
+                output.reached = Some(transfer_coverage_point(length, self.received_from, *from));
                 output.begins_snapshot = true;
             }
             self.received_from = Some(*from);
@@ -542,7 +542,7 @@ impl<M: RawStateMachine> Replica<M> {
         let run = || self.applier.run_until(work, &mut || random.chance(50));
         let done = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             match self.applier.applying().filter(|_| panic.is::<Poison>()) {
-                Some(entry) => Err(self.notes.record_panic(entry, "poison")),
+                Some(entry) => Err(self.markers.record_panic(entry, "poison")),
                 None => resume_unwind(panic),
             }
         })?;
@@ -637,13 +637,17 @@ impl<M: RawStateMachine> Replica<M> {
     }
 }
 
-/// Returns the skip notes on this disk.
-pub(super) fn skip_notes(disk: &SimDisk) -> SkipNotes {
-    SkipNotes::on(Arc::new(disk.clone()), LOG_DIR.as_ref())
+/// Returns the skip markers on this disk.
+pub(super) fn skip_markers(disk: &SimDisk) -> SkipMarkers {
+    SkipMarkers::on(Arc::new(disk.clone()), LOG_DIR.as_ref())
 }
 
 /// Returns the coverage point for a snapshot transfer that starts or resumes at `length`.
-fn begun(length: u64, before: Option<ReplicaId>, from: ReplicaId) -> &'static str {
+fn transfer_coverage_point(
+    length: u64,
+    before: Option<ReplicaId>,
+    from: ReplicaId,
+) -> &'static str {
     match before {
         _ if length == 0 => "snapshot transfer started",
         None => "snapshot transfer resumed after restart",

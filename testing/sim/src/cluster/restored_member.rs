@@ -44,12 +44,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.silence(first);
         self.start(first);
-        let is_heard = |world: &Self| {
+        let is_in_contact = |world: &Self| {
             let third = world.hosts[&third].running.as_ref();
             let heard = third.and_then(|replica| replica.progress().leader);
             heard == Some(ReplicaId(first)) && world.claims_leadership(first)
         };
-        let is_led = self.step_until(is_heard)?;
+        let is_led = self.step_until(is_in_contact)?;
         self.silence(first);
         let running = self.hosts[&third].running.as_ref();
         let has_all = running.is_none_or(|replica| replica.progress().last >= committed);

@@ -65,8 +65,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.ask_for_command(leader);
         self.pass(100 * MILLI)?;
         let earlier = self.checks.newest_time();
-        for seat in self.hosts.values_mut() {
-            seat.wall_offset = self.random.below(2 * HOUR);
+        for host in self.hosts.values_mut() {
+            host.wall_offset = self.random.below(2 * HOUR);
         }
         self.hand_over(leader);
         self.pass(SECOND)?;

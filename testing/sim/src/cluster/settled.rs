@@ -77,7 +77,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let hosts = self.hosts.iter();
         let hosts = hosts.filter(move |(id, _)| members.contains(id));
-        hosts.filter_map(|(_, seat)| seat.running.as_ref())
+        hosts.filter_map(|(_, host)| host.running.as_ref())
     }
 
     /// Stops replicas that are not members, as an operator would. These replicas do not stop by
@@ -89,17 +89,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         let mut to_start = Vec::new();
-        for (id, seat) in &mut self.hosts {
+        for (id, host) in &mut self.hosts {
             let is_joining = self.data_loss == Some(DataLoss::Replaced(*id));
             if !members.contains(id) && !is_joining {
-                seat.running = None;
-                seat.is_gone = true;
+                host.running = None;
+                host.is_gone = true;
             }
             // The replica was removed and then added again, but it processed the removal only
             // afterward and stopped. Restart the replica, as its error message advises.
-            let was_removed = seat.last_error == StopReason::Removed.to_string();
-            if members.contains(id) && seat.is_gone && was_removed {
-                seat.is_gone = false;
+            let was_removed = host.last_error == StopReason::Removed.to_string();
+            if members.contains(id) && host.is_gone && was_removed {
+                host.is_gone = false;
                 to_start.push(*id);
             }
         }

@@ -29,7 +29,7 @@ pub struct Options {
     /// The allowed faults. Each seed picks its own subset.
     pub faults: Faults,
     /// The duration of the fault phase, in simulated milliseconds.
-    pub rough_ms: u64,
+    pub fault_ms: u64,
     /// Whether to print each event.
     pub trace: bool,
     /// Whether to keep the flight recordings of all replicas in [`Report::records`].
@@ -47,7 +47,7 @@ impl Default for Options {
         Self {
             replicas: None,
             faults: Faults::all(),
-            rough_ms: 12_000,
+            fault_ms: 12_000,
             trace: false,
             record: false,
             upgrade: false,
@@ -63,7 +63,7 @@ impl Default for Options {
 ///
 /// let mut simulation = Simulation::new(Histogram::default, |chance| vec![chance.below(10) as u8]);
 /// simulation.options.faults = "kill,loss".parse().unwrap();
-/// simulation.options.rough_ms = 2_000;
+/// simulation.options.fault_ms = 2_000;
 /// assert!(simulation.run(7).violation.is_none());
 /// ```
 pub struct Simulation<'a, M> {
@@ -143,7 +143,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         world.finder.clone_from(&self.finder);
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
-            world.run(self.options.rough_ms * MILLI)
+            world.run(self.options.fault_ms * MILLI)
         }));
         let ended = ended.unwrap_or_else(|panic| {
             Err(world.with_context(Violation {
@@ -194,12 +194,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
                 &Fault::ALL
             };
             for kind in kinds {
-                self.shorten(&mut failed, |options| {
+                self.try_to_shrink(&mut failed, |options| {
                     options.faults.0.retain(|known| known != kind);
                 });
             }
-            self.shorten(&mut failed, |options| {
-                options.rough_ms = options.rough_ms * 2 / 3;
+            self.try_to_shrink(&mut failed, |options| {
+                options.fault_ms = options.fault_ms * 2 / 3;
             });
             if failed.options == longer {
                 break;
@@ -209,7 +209,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         Some(failed)
     }
 
-    fn shorten(&mut self, failed: &mut Failed, change: impl FnOnce(&mut Options)) {
+    fn try_to_shrink(&mut self, failed: &mut Failed, change: impl FnOnce(&mut Options)) {
         self.options = failed.options.clone();
         change(&mut self.options);
         if self.options == failed.options {

@@ -45,23 +45,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             SimEvent::Arrive(message) => message.to.0,
             _ => return Some(due),
         };
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return Some(due);
         };
-        if !seat.standstill.holds_up(&due) {
+        if !host.standstill.holds_up(&due) {
             return Some(due);
         }
-        seat.standstill.waiting.push(due);
+        host.standstill.waiting.push(due);
         None
     }
 
     /// Resumes a stalled replica. Deferred events run in random order, because in production they
     /// are handled by different threads.
     pub(super) fn go_on(&mut self, id: u64) {
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        let standstill = mem::take(&mut seat.standstill);
+        let standstill = mem::take(&mut host.standstill);
         if standstill.is_paused {
             self.checks.goes_on(id, self.now);
         }

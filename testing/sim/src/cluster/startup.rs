@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use little_raft::error::StartError;
-use little_raft::internals::{Corruption, Healing, MemberFile, MemberFileKeeper, cluster_id};
+use little_raft::internals::{Corruption, Healing, MemberFile, MemberFileWriter, cluster_id};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Config, Identity, Now};
 use little_raft_engine::startup_decision::Directory;
@@ -37,25 +37,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn start(&mut self, id: u64) {
         let seed = self.random.next();
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        if seat.running.is_some() || seat.repair.is_some() || seat.is_gone {
+        if host.running.is_some() || host.repair.is_some() || host.is_gone {
             return;
         }
-        seat.start += 1;
-        seat.busy.clear();
-        seat.wake_at = None;
-        seat.standstill = Stall::default();
-        seat.clock.offset = self.random.below(1 << 40);
+        host.start += 1;
+        host.busy.clear();
+        host.wake_at = None;
+        host.standstill = Stall::default();
+        host.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
         self.install_binary(id);
         self.prepare_directory(id);
-        let seat = &self.hosts[&id];
-        let opened = self.open(id, seed, &seat.disk, &seat.durable, time(self.now, seat));
+        let host = &self.hosts[&id];
+        let opened = self.open(id, seed, &host.disk, &host.durable, time(self.now, host));
         // The power may have failed even if the replica did not detect it.
-        let has_power = seat.disk.cancel_power_failure();
+        let has_power = host.disk.cancel_power_failure();
         self.note_failed_reads(id, "read error during startup");
         match opened {
             Ok(opened) if has_power => self.started(id, opened),
@@ -177,11 +177,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.disks.is_some() && ignores_flags && running.raft().last().index == 0 {
             self.reach("empty member rejoined despite its flags");
         }
-        let keeper = |healing| (MemberFileKeeper::new(healing, identity, file), None);
-        self.host(id).keeper = self.healing(id).map(keeper);
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        let difference = seat.durable.take_difference();
-        seat.running = Some(running);
+        let writer = |healing| (MemberFileWriter::new(healing, identity, file), None);
+        self.host(id).member_file = self.healing(id).map(writer);
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        let difference = host.durable.take_difference();
+        host.running = Some(running);
         if let Some(what) = difference.filter(|_| !may_forget) {
             self.violate("crash recovery", format!("replica {id}: {what}"));
         }
@@ -215,8 +215,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn down(&mut self, id: u64) {
-        if let Some(seat) = self.hosts.get_mut(&id) {
-            seat.running = None;
+        if let Some(host) = self.hosts.get_mut(&id) {
+            host.running = None;
         }
         let (environment, random) = (self.environment, &mut self.random);
         let after = environment.some(random, MILLI, environment.down_max);

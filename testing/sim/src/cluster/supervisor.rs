@@ -13,7 +13,7 @@ use little_raft::error::MembersError;
 use little_raft::internals::{Corruption, HealError, Healing, staged};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Identity, Membership, ReplicaId};
-use little_raft_engine::{Answer, ChangeRequest, EngineInput, MissingState};
+use little_raft_engine::{ChangeRequest, EngineInput, MissingState, Responder};
 
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
 use super::fault::Fault;
@@ -65,11 +65,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Duration::from_nanos(time(self.now, &self.hosts[&id]).wall)
     }
 
-    /// Passes a running replica's membership to the keeper of its member file, if it has changed.
+    /// Passes a running replica's membership to the writer of its member file, if it has changed.
     pub(super) fn update_member_file(&mut self, id: u64) {
         let now = self.wall_time(id);
         let host = self.host(id);
-        let (Some(running), Some((keeper, recorded))) = (&host.running, &mut host.keeper) else {
+        let (Some(running), Some((writer, recorded))) = (&host.running, &mut host.member_file)
+        else {
             return;
         };
         let (members, instance) = (running.membership(), running.raft().instance());
@@ -81,7 +82,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ..members.clone()
             };
             *recorded = Some(members.clone());
-            keeper.update(members, now);
+            writer.update(members, now);
             self.check_old_data(id);
         }
     }
@@ -183,7 +184,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn request_demotion(&mut self, request: DemotionRequest) -> Pending<Membership, MembersError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         let change = ChangeRequest {
             changes: vec![Change::Readmit(request.demotion.id, request.demotion.last)],
             expecting: Some(request.version),

@@ -6,7 +6,7 @@ use little_raft::Pending;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::TransferError;
 use little_raft::raw::RawStateMachine;
-use little_raft_engine::{Answer, EngineInput, TransferRequest};
+use little_raft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
@@ -17,7 +17,7 @@ pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(super) fn hand_over(&mut self, id: u64) {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.handovers.push((id, pending));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
@@ -60,8 +60,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn stop(&mut self, id: u64, start: u64) {
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        let running = seat.running.take_if(|_| seat.start == start);
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        let running = host.running.take_if(|_| host.start == start);
         let Some(running) = running else { return };
         match running.stop() {
             Ok(()) => {

@@ -36,9 +36,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.random.next(),
             self.now + self.random.between(SECOND, 5 * SECOND),
         );
-        let seat = &self.hosts[&id];
-        let (disk, clock) = (seat.disk.copy(), seat.clock);
-        let now = time(self.now, seat);
+        let host = &self.hosts[&id];
+        let (disk, clock) = (host.disk.copy(), host.clock);
+        let now = time(self.now, host);
         let Ok((running, _)) = self.open(id, seed, &disk, &Durable::default(), now) else {
             return;
         };

@@ -112,8 +112,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn is_outdated(&self, id: u64) -> bool {
-        let seat = &self.hosts[&id];
-        !seat.binary.is_new && !seat.setup.is_witness
+        let host = &self.hosts[&id];
+        !host.binary.is_new && !host.setup.is_witness
     }
 
     /// Returns whether this error reports that the binary is too old for the cluster version.
@@ -136,8 +136,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.reach(LOCKED_OUT);
         self.holdout.take_if(|holdout| *holdout == id);
         self.log_event(format!("the binary of {id} is too old"));
-        let seat = &self.hosts[&id];
-        if !seat.binary.was_new && !seat.setup.bootstrap.initial_members.is_empty() {
+        let host = &self.hosts[&id];
+        if !host.binary.was_new && !host.setup.bootstrap.initial_members.is_empty() {
             let text =
                 format!("the version increased, but replica {id} has never run the new binary");
             self.violate("version gating", text);

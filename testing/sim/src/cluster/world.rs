@@ -8,7 +8,7 @@ use std::time::Duration;
 use little_raft::cluster::{Member, Membership, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::internals::{Corruption, MemberFileKeeper, cluster_id};
+use little_raft::internals::{Corruption, MemberFileWriter, cluster_id};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Identity;
@@ -135,8 +135,8 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) running: Option<AnyReplica<M>>,
     /// The repair in progress, during which the replica is not running.
     pub(super) repair: Option<Repair>,
-    /// The keeper of the member file, and the membership that it has last received.
-    pub(super) keeper: Option<(MemberFileKeeper, Option<Membership>)>,
+    /// The writer of the member file, and the membership that it has last received.
+    pub(super) member_file: Option<(MemberFileWriter, Option<Membership>)>,
     /// The members of other clusters that have dialed this process.
     pub(super) foreign_peers: BTreeSet<u64>,
     /// The incarnation number. Events for earlier incarnations are ignored.
@@ -314,15 +314,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         for id in 1..=replicas {
             let initial_members = world.initial_members.clone();
             let is_witness = initial_members[id as usize - 1].witness;
-            world.seat(id, initial_members, is_witness);
+            world.add_replica(id, initial_members, is_witness);
         }
         world
     }
 
     /// Runs the whole simulation: the fault phase, the repairs, and the final scenarios and checks.
-    pub(super) fn run(&mut self, rough_nanos: u64) -> Result<(), Violation> {
+    pub(super) fn run(&mut self, fault_nanos: u64) -> Result<(), Violation> {
         if self.disks.is_some() {
-            return self.run_disk_faults(rough_nanos);
+            return self.run_disk_faults(fault_nanos);
         }
         if self.drift > 0 {
             self.reach("clock drift enabled");
@@ -337,7 +337,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.at(50 * MILLI, SimEvent::Fault);
         self.run_leader_tasks();
         self.continue_upgrade();
-        while self.now < rough_nanos {
+        while self.now < fault_nanos {
             self.step()?;
         }
         (self.injects_faults, self.links) = (false, None);
@@ -427,8 +427,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         match due {
             SimEvent::Run { id, start, part } => self.run_part(id, start, part),
             SimEvent::Wake { id, start } => {
-                if let Some(seat) = self.host_of(id, start) {
-                    seat.wake_at = None;
+                if let Some(host) = self.host_of(id, start) {
+                    host.wake_at = None;
                     self.wake(id);
                 }
             }
@@ -436,9 +436,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 let message = self.carried(&message);
                 self.note_foreign_peer(&message);
                 let to = message.to.0;
-                let seat = self.hosts.get_mut(&to);
-                if let Some(seat) = seat.filter(|seat| seat.running.is_some()) {
-                    seat.heard = self.now;
+                let host = self.hosts.get_mut(&to);
+                if let Some(host) = host.filter(|host| host.running.is_some()) {
+                    host.heard = self.now;
                     self.checks.arrives(self.now, &message);
                 }
                 self.give(to, EngineInput::message(message.into()));
@@ -511,7 +511,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.due.insert((self.now + after, self.count), due);
     }
 
-    pub(super) fn seat(&mut self, id: u64, initial_members: Vec<Member>, is_witness: bool) {
+    pub(super) fn add_replica(&mut self, id: u64, initial_members: Vec<Member>, is_witness: bool) {
         let random = &mut self.random;
         let directory_id = random.next() | 1;
         let mut sizes = Random::new(!directory_id);
@@ -556,14 +556,14 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             stages: self.disks.is_some() && sizes.chance(500),
             piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
-        let seat = Host {
+        let host = Host {
             disk: SimDisk::default(),
-            durable: self.checks.seat(id, directory_id, is_witness),
+            durable: self.checks.add_replica(id, directory_id, is_witness),
             setup,
             binary: Binary::default(),
             running: None,
             repair: None,
-            keeper: None,
+            member_file: None,
             foreign_peers: BTreeSet::new(),
             start: 0,
             busy: BTreeSet::new(),
@@ -578,7 +578,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             heard: 0,
             last_error: String::new(),
         };
-        self.hosts.insert(id, seat);
+        self.hosts.insert(id, host);
     }
 
     /// Decides randomly whether the next replica is a witness.
@@ -600,8 +600,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     }
 
     fn host_of(&mut self, id: u64, start: u64) -> Option<&mut Host<M>> {
-        let seat = self.hosts.get_mut(&id)?;
-        (seat.start == start && seat.running.is_some()).then_some(seat)
+        let host = self.hosts.get_mut(&id)?;
+        (host.start == start && host.running.is_some()).then_some(host)
     }
 
     /// Signals that a replica's deadline has passed.
@@ -609,7 +609,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let running = self
             .hosts
             .get_mut(&id)
-            .and_then(|seat| seat.running.as_mut());
+            .and_then(|host| host.running.as_mut());
         if let Some(running) = running {
             running.wake();
             self.schedule(id);
@@ -620,7 +620,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let running = self
             .hosts
             .get_mut(&id)
-            .and_then(|seat| seat.running.as_mut());
+            .and_then(|host| host.running.as_mut());
         if let Some(running) = running {
             running.give(input);
             self.schedule(id);
@@ -629,18 +629,18 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Schedules the next work item of each of a replica's components.
     pub(super) fn schedule(&mut self, id: u64) {
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        let Some(running) = &seat.running else {
+        let Some(running) = &host.running else {
             return;
         };
-        let slow = if seat.is_slow { 40 } else { 1 };
+        let slow = if host.is_slow { 40 } else { 1 };
         let environment = self.environment;
         // Limit the transfer rate only during the fault phase. At a low rate, the log may be
         // compacted past each snapshot before its transfer completes.
         let pause = if self.injects_faults && self.disks.is_none() {
-            seat.setup.piece_pause_max
+            host.setup.piece_pause_max
         } else {
             MILLI
         };
@@ -663,12 +663,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             (Part::Saver, slow * 5 * MILLI),
             (Part::Sender, pause),
         ] {
-            if running.has_work(part) && seat.busy.insert(part) {
+            if running.has_work(part) && host.busy.insert(part) {
                 todo.push((
                     environment.some(&mut self.random, MICRO, most),
                     SimEvent::Run {
                         id,
-                        start: seat.start,
+                        start: host.start,
                         part,
                     },
                 ));
@@ -676,16 +676,16 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
         let wake = running
             .deadline()
-            .and_then(|deadline| seat.clock.reaches(deadline));
-        let earlier = wake.filter(|wake| seat.wake_at.is_none_or(|scheduled| *wake < scheduled));
+            .and_then(|deadline| host.clock.reaches(deadline));
+        let earlier = wake.filter(|wake| host.wake_at.is_none_or(|scheduled| *wake < scheduled));
         // A busy engine needs no wake-up event, because it checks its deadline each time it runs.
-        if let Some(wake) = earlier.filter(|_| !seat.busy.contains(&Part::Core)) {
-            seat.wake_at = Some(wake);
+        if let Some(wake) = earlier.filter(|_| !host.busy.contains(&Part::Core)) {
+            host.wake_at = Some(wake);
             todo.push((
                 wake.saturating_sub(self.now),
                 SimEvent::Wake {
                     id,
-                    start: seat.start,
+                    start: host.start,
                 },
             ));
         }
@@ -695,15 +695,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     fn run_part(&mut self, id: u64, start: u64, part: Part) {
         let now = self.now;
-        let Some(seat) = self.hosts.get_mut(&id) else {
+        let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        if seat.start != start {
+        if host.start != start {
             return;
         }
-        seat.busy.remove(&part);
-        let now = time(now, seat);
-        let Some(running) = &mut seat.running else {
+        host.busy.remove(&part);
+        let now = time(now, host);
+        let Some(running) = &mut host.running else {
             return;
         };
         let output = match running.run(part, now, &mut self.random) {
@@ -784,9 +784,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
         }
-        let seat = self.hosts.get_mut(&id).expect("replica should exist");
-        seat.running = None;
-        seat.last_error = reason.to_string();
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        host.running = None;
+        host.last_error = reason.to_string();
         self.log_event(format!("{id} stops: {reason}"));
         if self.disks.is_some() {
             self.check_stop(id, reason);
@@ -878,7 +878,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             return;
         }
         for _ in 0..=u64::from(self.random.chance(environment.copies)) {
-            let is_far = self.hosts.get(&to).is_some_and(|seat| seat.is_far);
+            let is_far = self.hosts.get(&to).is_some_and(|host| host.is_far);
             let late = self.random.chance(environment.late) || is_far;
             let most = if late {
                 environment.late_max
@@ -961,7 +961,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     pub(super) fn running(&self) -> impl Iterator<Item = u64> {
         let hosts = self.hosts.iter();
         hosts
-            .filter(|(_, seat)| seat.running.is_some())
+            .filter(|(_, host)| host.running.is_some())
             .map(|(id, _)| *id)
     }
 }
@@ -986,9 +986,9 @@ pub(super) fn address(id: u64) -> String {
 }
 
 /// Returns the current readings of a replica's clocks.
-pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, seat: &Host<M>) -> Now {
+pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, host: &Host<M>) -> Now {
     Now {
-        monotonic: seat.clock.shows(now),
-        wall: now + seat.wall_offset,
+        monotonic: host.clock.shows(now),
+        wall: now + host.wall_offset,
     }
 }

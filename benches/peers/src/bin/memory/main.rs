@@ -108,13 +108,13 @@ trait Client: Clone + Send + Sync + 'static {
 
 /// Returns the throughput of `clients` concurrent tasks, in writes per second.
 async fn rate(clients: u64, time: Duration, client: impl Client) -> f64 {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let tasks: Vec<_> = (0..clients)
         .map(|_| {
             let client = client.clone();
             tokio::spawn(async move {
                 let mut count = 0u64;
-                while begun.elapsed() < time {
+                while started_at.elapsed() < time {
                     client.write().await;
                     count += 1;
                 }
@@ -126,5 +126,5 @@ async fn rate(clients: u64, time: Duration, client: impl Client) -> f64 {
     for task in tasks {
         count += task.await.expect("client should not panic");
     }
-    count as f64 / begun.elapsed().as_secs_f64()
+    count as f64 / started_at.elapsed().as_secs_f64()
 }

@@ -11,7 +11,7 @@ use self::open::PendingChange;
 use crate::error::MembersError;
 use crate::flight_recorder::RecordedRaft;
 use crate::is_due;
-use crate::pending::Answer;
+use crate::pending::Responder;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
 
@@ -29,7 +29,7 @@ pub struct ChangeRequest {
     /// Whether to wait for new voters to catch up, and until they have been promoted.
     pub awaits_voters: bool,
     /// Receives the new membership.
-    pub answer: Answer<Membership, MembersError>,
+    pub answer: Responder<Membership, MembersError>,
 }
 
 /// All pending membership changes.

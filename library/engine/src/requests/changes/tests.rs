@@ -58,7 +58,7 @@ impl SingleReplica {
     }
 
     fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
-        let (answer, pending) = Answer::new();
+        let (answer, pending) = Responder::new();
         self.deadlines
             .add(self.now.monotonic + 8 * SECOND, answer.expirable());
         let request = ChangeRequest {

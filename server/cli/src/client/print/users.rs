@@ -60,10 +60,10 @@ impl Printer {
         writeln!(self.out, "Role {name}")?;
         for (title, right) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
             writeln!(self.out, "{title}")?;
-            let has_right = |permission: &&Permission| {
+            let has_permission = |permission: &&Permission| {
                 [right, Type::Readwrite].contains(&permission.perm_type())
             };
-            for Permission { key, range_end, .. } in permissions.iter().filter(has_right) {
+            for Permission { key, range_end, .. } in permissions.iter().filter(has_permission) {
                 let mut line = [b"\t", &span(key, range_end)[..]].concat();
                 if !key.is_empty() && !range_end.is_empty() && prefix_end(key) == range_end {
                     line.extend([b" (prefix ", &key[..], b")"].concat());

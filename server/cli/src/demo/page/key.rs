@@ -11,8 +11,8 @@ use little_raft_api::etcdserverpb::watch_client::WatchClient;
 use little_raft_api::etcdserverpb::watch_request::RequestUnion;
 use little_raft_api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use little_raft_api::mvccpb::KeyValue;
-use little_raft_page::frame::Text;
-use little_raft_page::handlers::events;
+use little_raft_dashboard::frame::Text;
+use little_raft_dashboard::handlers::events;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{Sender, channel};
 use tonic::Status;
@@ -158,13 +158,13 @@ async fn watch_at(
     let mut answers = answers.into_inner();
     // The watch is active once its first response arrives. Wait for that response before reading
     // the key, so that no change is missed between the read and the start of the watch.
-    let begun = answers
+    let start_revision = answers
         .message()
         .await?
         .and_then(|response| response.header);
-    let begun = begun.map_or(0, |header| header.revision);
+    let start_revision = start_revision.map_or(0, |header| header.revision);
     let found = client.get(key, TIMEOUT).await?;
-    let mut values = vec![found.map_or_else(|| gone(begun), value)];
+    let mut values = vec![found.map_or_else(|| gone(start_revision), value)];
     loop {
         for value in values {
             if last.is_none_or(|last| last < value.revision) {

@@ -201,12 +201,12 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     };
     let (ann, root) = (caller("ann"), caller("root"));
     let [unchecked, checked] = [&root, &ann].map(|caller| {
-        let begun = thread_cpu_time();
+        let started_at = thread_cpu_time();
         for number in 0..1000 {
             let again = bound(format!("k/{number}"));
             driven.apply_for(caller, again).unwrap();
         }
-        thread_cpu_time() - begun
+        thread_cpu_time() - started_at
     });
     assert!(checked < 20 * unchecked, "{checked:?} and {unchecked:?}");
 

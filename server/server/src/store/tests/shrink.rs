@@ -47,9 +47,9 @@ async fn defragmentation_does_not_block_views_or_writes() {
     assert!(before > 20 * MIB, "{before}");
 
     let shrinking = tokio::spawn(async move { reader.shrink().await });
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !shrinking.is_finished() {
-        assert!(begun.elapsed() < TIMEOUT);
+        assert!(started_at.elapsed() < TIMEOUT);
         driven.apply(put("meanwhile", "x")).unwrap();
         let count = driven.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
@@ -77,9 +77,9 @@ fn nearly_empty_file_is_defragmented_automatically() {
     let folder = TempDir::new("shrinks");
     let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
     fill_and_delete(&mut driven, 100);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while bytes(&folder.file()) > 10 * MIB {
-        assert!(begun.elapsed() < TIMEOUT, "{}", bytes(&folder.file()));
+        assert!(started_at.elapsed() < TIMEOUT, "{}", bytes(&folder.file()));
         std::thread::sleep(Duration::from_millis(20));
     }
     let count = driven.reader().range(&all()).unwrap().0.count;

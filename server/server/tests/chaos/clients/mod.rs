@@ -107,8 +107,8 @@ async fn all<T>(clients: Vec<JoinHandle<T>>) -> Vec<T> {
 
 /// Writes the final key, which stops the watchers, and returns its revision.
 async fn write_last(server: &Client) -> Result<i64, String> {
-    let begun = Instant::now();
-    while begun.elapsed() < RECOVERY_TIMEOUT {
+    let started_at = Instant::now();
+    while started_at.elapsed() < RECOVERY_TIMEOUT {
         if let Outcome::Acknowledged { revision } = server.put("last", "", REQUEST_TIMEOUT).await {
             return Ok(revision);
         }

@@ -74,10 +74,10 @@ impl TestCluster {
 
     /// Waits until a removed replica has exited.
     pub async fn gone(&mut self, which: usize) {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while self.replicas.state(which) != State::Down {
             assert!(
-                begun.elapsed() < TIMEOUT,
+                started_at.elapsed() < TIMEOUT,
                 "replica {which} was removed but did not exit"
             );
             tokio::time::sleep(POLL).await;

@@ -146,7 +146,7 @@ impl TestCluster {
         what: &str,
         mut ask: impl AsyncFnMut(&Self) -> Option<T>,
     ) -> T {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if let Some(answer) = ask(self).await {
                 return answer;
@@ -155,7 +155,7 @@ impl TestCluster {
             let ended = |state: &State| matches!(state, State::Ended(_));
             assert!(!states.iter().any(ended), "waiting for {what}: {states:?}");
             assert!(
-                begun.elapsed() < TIMEOUT,
+                started_at.elapsed() < TIMEOUT,
                 "timed out waiting for {what}: {states:?}"
             );
             tokio::time::sleep(Duration::from_millis(10)).await;

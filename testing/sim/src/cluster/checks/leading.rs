@@ -173,8 +173,8 @@ impl Leadership {
         let increase = step.raft.election_timeout() - step.raft.config().timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
         let has_answered = |peer: &Peer| peer.heard + limit >= now;
-        let is_heard = |id| id == step.id || self.peer(id).is_some_and(has_answered);
-        let has_contact = has_quorum(step.raft.membership(), is_heard);
+        let is_in_contact = |id| id == step.id || self.peer(id).is_some_and(has_answered);
+        let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {
             let (id, millis) = (step.id, limit / MILLI);
             format!("{id} is still leader after {millis} ms without replies from a quorum")

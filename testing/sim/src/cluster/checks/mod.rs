@@ -4,6 +4,7 @@
 mod availability;
 mod changes;
 mod committed;
+mod coverage_points;
 mod durability;
 mod election;
 mod image;
@@ -12,7 +13,6 @@ mod matching;
 mod persistence;
 mod quorum;
 mod restart;
-mod situations;
 mod witnesses;
 
 use std::collections::BTreeMap;
@@ -23,12 +23,12 @@ use little_raft_core::{Entry, Membership, Raft, ReplicaId};
 
 use self::changes::Changes;
 use self::committed::Committed;
+use self::coverage_points::CoveragePoints;
+pub(super) use self::coverage_points::SITUATIONS;
 use self::election::Election;
 pub(super) use self::image::{Durable, LogImage, RecordingStorage};
 use self::leading::Leading;
 use self::matching::Matching;
-pub(super) use self::situations::SITUATIONS;
-use self::situations::Situations;
 use crate::report::Violation;
 
 /// The state that the checks track for each replica.
@@ -77,7 +77,7 @@ pub(super) struct Checks {
     /// Whether a clone of a replica has run.
     has_twin: bool,
     /// Coverage counters. They do not check anything.
-    situations: Situations,
+    coverage_points: CoveragePoints,
     steps: u64,
 }
 
@@ -101,7 +101,7 @@ impl Checks {
     }
 
     /// Adds a replica, and returns the handle through which its storage records durable writes.
-    pub(super) fn seat(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
+    pub(super) fn add_replica(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
         let known = ReplicaModel {
             directory_id,
             is_witness,
@@ -118,7 +118,8 @@ impl Checks {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.incarnation += 1;
             let log = known.durable.look().clone();
-            self.situations.started(ReplicaId(id), &known.logical, &log);
+            self.coverage_points
+                .started(ReplicaId(id), &known.logical, &log);
             known.logical = log;
             known.is_new = true;
             self.changes.restored(&known.logical);
@@ -199,7 +200,7 @@ impl Checks {
             let is_known =
                 members.is_some_and(|membership| membership.member(message.from).is_some());
             self.leading.heard(now, message, is_known);
-            self.situations.arrives(message);
+            self.coverage_points.arrives(message);
         }
     }
 
@@ -229,7 +230,7 @@ impl Checks {
         if step.raft.committed() > self.committed.last() {
             members.push(known.logical.membership().clone());
         }
-        self.situations.writes(step, known);
+        self.coverage_points.writes(step, known);
         if let Some(write) = step.write {
             persistence::check_vote(step, known.logical.hard, write.hard_state)?;
             self.matching.written(step, &known.logical, write)?;
@@ -249,16 +250,16 @@ impl Checks {
             }
             if self.changes.committed(position) {
                 let what = "joint membership committed";
-                self.situations.reached.push(what);
+                self.coverage_points.reached.push(what);
             }
-            self.situations.committed(step, position);
+            self.coverage_points.committed(step, position);
         }
         self.changes
             .stepped(step, &known.logical, &self.committed)?;
         if !self.has_twin && !self.has_disk_faults {
             self.leading.stepped(step, known)?;
         }
-        self.situations.stepped(step);
+        self.coverage_points.stepped(step);
         self.steps += 1;
         if is_new || self.steps.is_multiple_of(512) {
             matching::check_whole(step, &known.logical)?;
@@ -283,7 +284,7 @@ impl Checks {
 
     /// Returns the coverage points reached since the last call.
     pub(super) fn reached(&mut self) -> Vec<&'static str> {
-        std::mem::take(&mut self.situations.reached)
+        std::mem::take(&mut self.coverage_points.reached)
     }
 
     /// Returns the newest committed membership.

@@ -12,7 +12,7 @@ use little_raft::internals::{HealError, MemberFile};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft_engine::startup_decision::Directory;
-use little_raft_engine::{Answer, EngineInput, Submission};
+use little_raft_engine::{EngineInput, Responder, Submission};
 use little_raft_wal::CorruptDirectory;
 
 use super::is_foreign;
@@ -130,7 +130,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Proposes a command that the ledger does not record.
     pub(super) fn propose_foreign(&mut self, id: u64) {
         let command = tagged(FOREIGN_TAG, &(self.workload)(&mut self.random));
-        let proposal = Submission::command(command, Answer::new().0);
+        let proposal = Submission::command(command, Responder::new().0);
         self.give(id, EngineInput::Propose(proposal));
     }
 
@@ -282,8 +282,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("no unexpected stops", text);
         } else if matches!(reason, StopReason::ClusterConflict { .. }) {
             self.reach("duplicate cluster stopped");
-            let keeper = self.hosts[&id].keeper.iter();
-            keeper.for_each(|(keeper, _)| keeper.stopped(reason));
+            let writer = self.hosts[&id].member_file.iter();
+            writer.for_each(|(writer, _)| writer.stopped(reason));
         }
     }
 

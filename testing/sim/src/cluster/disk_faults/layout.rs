@@ -93,7 +93,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("cluster grown from one member");
             for id in 2..=size {
                 let is_witness = id == size && id > 2 && self.witnesses.is_some();
-                self.seat(id, Vec::new(), is_witness);
+                self.add_replica(id, Vec::new(), is_witness);
                 self.hosts[&id].disk.set_mounted(has_mount_points);
                 self.add_member(id)?;
             }

@@ -126,10 +126,10 @@ pub(super) fn may_be_foreign(disks: Option<&Disks>, raft: &Raft) -> bool {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Runs the whole simulation: builds the cluster, injects disk faults, and checks the outcome.
-    pub(super) fn run_disk_faults(&mut self, rough_nanos: u64) -> Result<(), Violation> {
+    pub(super) fn run_disk_faults(&mut self, fault_nanos: u64) -> Result<(), Violation> {
         self.run_leader_tasks();
         self.build_cluster()?;
-        let end = self.now + rough_nanos;
+        let end = self.now + fault_nanos;
         if self.random.chance(150) {
             self.run_poison_episode()?;
         } else if self.disks().layout.is_grown_to_five() {

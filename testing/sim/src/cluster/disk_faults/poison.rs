@@ -4,14 +4,14 @@
 use std::fmt::Debug;
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipNote;
+use little_raft::internals::SkipMarker;
 use little_raft::raw::RawStateMachine;
-use little_raft_engine::{Answer, EngineInput, Submission};
+use little_raft_engine::{EngineInput, Responder, Submission};
 
 use crate::clock::{MILLI, SECOND};
 use crate::cluster::disk::Failure;
 use crate::cluster::probe::{POISON_TAG, tagged};
-use crate::cluster::replica::skip_notes;
+use crate::cluster::replica::skip_markers;
 use crate::cluster::world::World;
 use crate::report::Violation;
 
@@ -26,7 +26,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         self.log_event(format!("{leader} receives a poison entry"));
         self.note_fault();
-        let proposal = Submission::command(tagged(POISON_TAG, &[]), Answer::new().0);
+        let proposal = Submission::command(tagged(POISON_TAG, &[]), Responder::new().0);
         self.give(leader, EngineInput::Propose(proposal));
         self.pass(SECOND)?;
         // The proposal may have been rejected.
@@ -62,9 +62,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn check_agreement_is_kept(&mut self, id: u64) {
-        let notes = skip_notes(&self.hosts[&id].disk).all();
-        let has_failed =
-            notes.is_ok_and(|notes| notes.values().any(|note| *note == SkipNote::Failed));
+        let markers = skip_markers(&self.hosts[&id].disk).all();
+        let has_failed = markers
+            .is_ok_and(|markers| markers.values().any(|marker| *marker == SkipMarker::Failed));
         if has_failed && self.volume(id).has_agreed {
             self.violate(
                 "skip needs a majority",
@@ -84,7 +84,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.random.chance(300) {
             disk.fail_after(self.random.below(2), Failure::Power);
         }
-        let agreed = skip_notes(&disk).agree(entry);
+        let agreed = skip_markers(&disk).agree(entry);
         self.log_event(format!("the operator marks the entry at {id}: {agreed:?}"));
         disk.survive_kill();
     }

@@ -2,7 +2,7 @@
 
 /// Removes as many steps as possible while `fails` still returns `true`. It first tries to remove
 /// long runs of steps, and finally single steps.
-pub fn shorten<T: Clone>(scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
+pub fn shrink<T: Clone>(scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut scenario = scenario;
     let mut length = scenario.len().div_ceil(2);
     loop {
@@ -45,8 +45,8 @@ pub fn simplify<T: Clone>(
 #[test]
 fn shrinking_keeps_only_required_steps() {
     let needs = |scenario: &[i32]| [17, 18, 60].iter().all(|step| scenario.contains(step));
-    assert_eq!(shorten((0..100).collect(), needs), [17, 18, 60]);
-    assert!(shorten(vec![1, 2, 3], |_| true).is_empty());
+    assert_eq!(shrink((0..100).collect(), needs), [17, 18, 60]);
+    assert!(shrink(vec![1, 2, 3], |_| true).is_empty());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests that requests with an unknown origin or host are rejected.
 
-use apps_group::WebOptions;
+use apps_common::WebOptions;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;

@@ -180,11 +180,11 @@ pub fn now() -> String {
 
 /// Retries `attempt` until it succeeds, for at most a minute.
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(error) => assert!(begun.elapsed() < Duration::from_secs(60), "{error}"),
+            Err(error) => assert!(started_at.elapsed() < Duration::from_secs(60), "{error}"),
         }
         thread::sleep(Duration::from_millis(50));
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use apps_group::Connector;
+use apps_common::Connector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The flags for the certificate named `peer`.
@@ -49,7 +49,7 @@ pub async fn exchange(
         while !String::from_utf8_lossy(&response).contains(expected) {
             response.push(stream.read_u8().await?);
         }
-        Ok::<_, apps_group::TlsError>(())
+        Ok::<_, apps_common::TlsError>(())
     };
     let result = exchanged.await;
     result.map_err(|error| format!("{error}: {}", String::from_utf8_lossy(&response)))

@@ -14,7 +14,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
-use apps_group::{ReplayError, ReplayedState, Restorable};
+use apps_common::{ReplayError, ReplayedState, Restorable};
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;

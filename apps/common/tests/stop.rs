@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, io, thread};
 
-use apps_group::{ReplicaOptions, Restorable};
+use apps_common::{ReplicaOptions, Restorable};
 use clap::Parser;
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
-//! Skip notes, which track poison entries (entries that the state machine has failed to apply).
+//! Skip markers, which track poison entries (entries that the state machine has failed to apply).
 //!
-//! A note is an empty file in the `skips` subdirectory of the data directory, such as
-//! `17@3-09c1f4e2.failed`. A note changes state through an atomic rename, so no lock is needed. If
+//! A marker is an empty file in the `skips` subdirectory of the data directory, such as
+//! `17@3-09c1f4e2.failed`. A marker changes state through an atomic rename, so no lock is needed. If
 //! an operator agrees to skip an entry just as the replica decides to retry it, only one of the two
 //! operations succeeds.
 
@@ -20,10 +20,10 @@ pub(crate) const TRACE_FILE: &str = "trace-apply";
 
 /// The state of an entry at which the state machine has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SkipNote {
+pub enum SkipMarker {
     /// The entry is being applied, or was when the process ended. Written only while tracing.
     Applying,
-    /// The last attempt to apply the entry failed. The replica removes this note before it retries
+    /// The last attempt to apply the entry failed. The replica removes this marker before it retries
     /// the entry.
     Failed,
     /// An operator has agreed to skip the entry. This replica never applies the entry.
@@ -32,7 +32,7 @@ pub enum SkipNote {
     Skipped,
 }
 
-impl SkipNote {
+impl SkipMarker {
     const ALL: [Self; 4] = [Self::Applying, Self::Failed, Self::Agreed, Self::Skipped];
 
     fn extension(self) -> &'static str {
@@ -45,20 +45,20 @@ impl SkipNote {
     }
 }
 
-/// The notes in one data directory. Each change is durable by the time its method returns.
+/// The markers in one data directory. Each change is durable by the time its method returns.
 #[derive(Clone)]
-pub struct SkipNotes {
+pub struct SkipMarkers {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
 }
 
-impl SkipNotes {
-    /// Opens the notes of a data directory.
+impl SkipMarkers {
+    /// Opens the markers of a data directory.
     pub fn new(data_dir: &Path) -> Self {
         Self::on(Arc::new(RealDisk), data_dir)
     }
 
-    /// Opens the notes like [`new`](Self::new), on the given disk.
+    /// Opens the markers like [`new`](Self::new), on the given disk.
     pub fn on(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
         Self {
             disk,
@@ -66,16 +66,16 @@ impl SkipNotes {
         }
     }
 
-    /// Returns all notes, in log order.
-    pub fn all(&self) -> io::Result<BTreeMap<EntryId, SkipNote>> {
+    /// Returns all markers, in log order.
+    pub fn all(&self) -> io::Result<BTreeMap<EntryId, SkipMarker>> {
         match self.disk.list(&self.dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
             names => Ok(names?.iter().filter_map(|name| parse(name)).collect()),
         }
     }
 
-    /// Returns the note about `entry`, if any.
-    pub fn of(&self, entry: EntryId) -> io::Result<Option<SkipNote>> {
+    /// Returns the marker about `entry`, if any.
+    pub fn of(&self, entry: EntryId) -> io::Result<Option<SkipMarker>> {
         Ok(self.all()?.remove(&entry))
     }
 
@@ -88,11 +88,11 @@ impl SkipNotes {
 
     /// Records that the state machine has failed at an entry.
     pub fn add_failed(&self, entry: EntryId) -> io::Result<()> {
-        if self.change(entry, SkipNote::Applying, SkipNote::Failed)? {
+        if self.change(entry, SkipMarker::Applying, SkipMarker::Failed)? {
             return Ok(());
         }
         self.disk.create_dir(&self.dir)?;
-        self.disk.create(&self.path(entry, SkipNote::Failed))?;
+        self.disk.create(&self.path(entry, SkipMarker::Failed))?;
         self.sync()
     }
 
@@ -115,31 +115,31 @@ impl SkipNotes {
     /// not failed at that entry.
     #[cfg(feature = "internals")]
     pub fn agree(&self, entry: EntryId) -> io::Result<bool> {
-        self.change(entry, SkipNote::Failed, SkipNote::Agreed)?;
+        self.change(entry, SkipMarker::Failed, SkipMarker::Agreed)?;
         Ok(matches!(
             self.of(entry)?,
-            Some(SkipNote::Agreed | SkipNote::Skipped)
+            Some(SkipMarker::Agreed | SkipMarker::Skipped)
         ))
     }
 
     /// Records that the cluster has decided to skip an entry.
     pub(super) fn mark_skipped(&self, entry: EntryId) -> io::Result<()> {
-        self.change(entry, SkipNote::Failed, SkipNote::Skipped)?;
-        self.change(entry, SkipNote::Agreed, SkipNote::Skipped)
+        self.change(entry, SkipMarker::Failed, SkipMarker::Skipped)?;
+        self.change(entry, SkipMarker::Agreed, SkipMarker::Skipped)
             .map(drop)
     }
 
-    /// Changes a note from `old` to `new`. Returns whether the note existed.
-    fn change(&self, entry: EntryId, old: SkipNote, new: SkipNote) -> io::Result<bool> {
+    /// Changes a marker from `old` to `new`. Returns whether the marker existed.
+    fn change(&self, entry: EntryId, old: SkipMarker, new: SkipMarker) -> io::Result<bool> {
         self.finish(
             self.disk
                 .rename(&self.path(entry, old), &self.path(entry, new)),
         )
     }
 
-    /// Removes a note. Returns whether the note existed.
-    pub fn remove(&self, entry: EntryId, note: SkipNote) -> io::Result<bool> {
-        self.finish(self.disk.remove(&self.path(entry, note)))
+    /// Removes a marker. Returns whether the marker existed.
+    pub fn remove(&self, entry: EntryId, marker: SkipMarker) -> io::Result<bool> {
+        self.finish(self.disk.remove(&self.path(entry, marker)))
     }
 
     /// Makes the changes of other processes durable too.
@@ -154,26 +154,26 @@ impl SkipNotes {
         }
     }
 
-    /// Returns the path of a note. Colons are replaced, because some file systems do not allow
+    /// Returns the path of a marker. Colons are replaced, because some file systems do not allow
     /// them.
-    fn path(&self, entry: EntryId, note: SkipNote) -> PathBuf {
-        let name = format!("{entry}.{}", note.extension());
+    fn path(&self, entry: EntryId, marker: SkipMarker) -> PathBuf {
+        let name = format!("{entry}.{}", marker.extension());
         self.dir.join(name.replace(':', "-"))
     }
 }
 
-/// The notes are not synced, because they only have to survive the end of the process.
-impl ApplyTrace for SkipNotes {
+/// The markers are not synced, because they only have to survive the end of the process.
+impl ApplyTrace for SkipMarkers {
     fn begin(&self, entry: EntryId) -> Result<(), StopReason> {
         if self.disk.device(&self.dir).is_none() {
             self.disk.create_dir(&self.dir).map_err(unusable)?;
         }
-        let created = self.disk.create(&self.path(entry, SkipNote::Applying));
+        let created = self.disk.create(&self.path(entry, SkipMarker::Applying));
         created.map(drop).map_err(unusable)
     }
 
     fn end(&self, entry: EntryId) -> Result<(), StopReason> {
-        let removed = self.disk.remove(&self.path(entry, SkipNote::Applying));
+        let removed = self.disk.remove(&self.path(entry, SkipMarker::Applying));
         removed.map_err(unusable)
     }
 }
@@ -183,10 +183,10 @@ pub(super) fn unusable(error: io::Error) -> StopReason {
     StopReason::Storage(text.into())
 }
 
-fn parse(name: &str) -> Option<(EntryId, SkipNote)> {
+fn parse(name: &str) -> Option<(EntryId, SkipMarker)> {
     let (entry, extension) = name.split_once('.')?;
-    let note = SkipNote::ALL
+    let marker = SkipMarker::ALL
         .iter()
-        .find(|note| note.extension() == extension)?;
-    Some((entry.replace('-', ":").parse().ok()?, *note))
+        .find(|marker| marker.extension() == extension)?;
+    Some((entry.replace('-', ":").parse().ok()?, *marker))
 }

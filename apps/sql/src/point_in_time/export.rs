@@ -32,7 +32,7 @@ impl ExportOptions {
         let folder =
             folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;
         let archive = self.moment.open(&self.url)?;
-        apps_group::init_logging();
+        apps_common::init_logging();
         let scratch = WorkDir::temporary(folder)?;
         let past = ArchivedDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
         past.file.as_file().sync_all()?;

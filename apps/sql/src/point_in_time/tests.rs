@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use apps_group::{RestoreOptions, propose_options};
+use apps_common::{RestoreOptions, propose_options};
 use little_raft::Context;
 use little_raft::raw::{Encoding, InMemory, RawStateMachine};
 use little_raft_archive::{Archive, Archiver, RecoveryTarget, Settings};
@@ -60,7 +60,7 @@ impl RawStateMachine for PausingMachine {
     }
 }
 
-impl apps_group::Restorable for PausingMachine {
+impl apps_common::Restorable for PausingMachine {
     const CLUSTER_NAME: &str = "sql";
 
     fn create(_: &std::path::Path) -> io::Result<Self> {

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::time::Duration;
 
-use apps_group::Port;
+use apps_common::Port;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;

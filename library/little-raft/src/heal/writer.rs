@@ -11,14 +11,14 @@ use super::member_file::{MemberFile, RepairRecord};
 use super::{DAMAGED, DUPLICATE, Healing};
 
 /// The writer of a running member's member file.
-pub struct MemberFileKeeper {
+pub struct MemberFileWriter {
     pub(crate) healing: Healing,
     pub(crate) identity: Identity,
     pub(crate) file: Option<MemberFile>,
 }
 
-impl MemberFileKeeper {
-    /// Creates a keeper from the member file that was read at startup.
+impl MemberFileWriter {
+    /// Creates a writer from the member file that was read at startup.
     pub fn new(healing: Healing, identity: Identity, file: Option<MemberFile>) -> Self {
         let file = file.filter(|file| file.identity.replica == identity.replica);
         Self {

@@ -46,7 +46,7 @@ pub(super) struct Seen {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Situations {
+pub(super) struct CoveragePoints {
     seen: BTreeMap<ReplicaId, Seen>,
     /// The first candidate of each term.
     candidates: BTreeMap<u64, ReplicaId>,
@@ -55,7 +55,7 @@ pub(super) struct Situations {
     pub(super) reached: Vec<&'static str>,
 }
 
-impl Situations {
+impl CoveragePoints {
     fn add(&mut self, holds: bool, what: &'static str) {
         self.reached.extend(holds.then_some(what));
     }

@@ -14,7 +14,7 @@ use crate::{Hello, Tls};
 ///
 /// # Errors
 /// Fails if no replica with this wire version responds within `timeout`.
-pub fn ask(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Hello> {
+pub fn identify(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Hello> {
     let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Identify);
     let (hello, _) = Dialed::greet(&greeting, address, timeout, tls)?;
     Ok(hello)

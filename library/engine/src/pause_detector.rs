@@ -11,14 +11,14 @@ use crate::raw::RawStateMachine;
 /// before the election timer fires.
 pub fn step_all<M: RawStateMachine>(
     engine: &mut Engine<M>,
-    lateness: &mut Lateness,
+    pause_detector: &mut PauseDetector,
     now: Now,
     inputs: impl IntoIterator<Item = EngineInput<M>>,
 ) {
     for input in inputs {
         engine.step(now, input);
     }
-    if !lateness.is_excused(now, engine.raft()) {
+    if !pause_detector.must_defer(now, engine.raft()) {
         engine.wake(now);
     }
 }
@@ -30,24 +30,24 @@ pub fn step_all<M: RawStateMachine>(
 /// read them, a follower whose timer fires more than a heartbeat interval late postpones its
 /// election once, by one heartbeat interval.
 #[derive(Default)]
-pub struct Lateness {
+pub struct PauseDetector {
     /// The monotonic time until which timers are postponed.
-    pub excused_until: u64,
+    pub deferred_until: u64,
 }
 
-impl Lateness {
+impl PauseDetector {
     /// Returns whether the timers that are due at `now` must be postponed.
-    fn is_excused(&mut self, now: Now, raft: &Raft) -> bool {
+    fn must_defer(&mut self, now: Now, raft: &Raft) -> bool {
         let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
         let is_late = raft
             .deadline()
             .is_some_and(|deadline| deadline < now.monotonic.saturating_sub(heartbeat));
         if !is_late || raft.state() == State::Leader {
-            self.excused_until = 0;
-        } else if self.excused_until == 0 {
-            self.excused_until = now.monotonic + heartbeat;
+            self.deferred_until = 0;
+        } else if self.deferred_until == 0 {
+            self.deferred_until = now.monotonic + heartbeat;
         }
-        now.monotonic < self.excused_until
+        now.monotonic < self.deferred_until
     }
 }
 
@@ -70,13 +70,13 @@ mod tests {
 
     #[test]
     fn queued_inputs_are_processed_before_timers() {
-        let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
+        let (mut engine, mut pause_detector) = (engine(ELECTION), PauseDetector::default());
         let due = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let inputs = [EngineInput::message(heartbeat().into())];
-        step_all(&mut engine, &mut lateness, due, inputs);
+        step_all(&mut engine, &mut pause_detector, due, inputs);
         assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
         let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
@@ -85,21 +85,21 @@ mod tests {
 
     #[test]
     fn delayed_follower_postpones_its_election_once() {
-        let (mut engine, mut lateness) = (engine(ELECTION), Lateness::default());
+        let (mut engine, mut pause_detector) = (engine(ELECTION), PauseDetector::default());
         let heartbeat = engine.raft().config().timing.heartbeat;
         let deadline = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
-        step_all(&mut engine, &mut lateness, late, []);
+        step_all(&mut engine, &mut pause_detector, late, []);
         assert_eq!(
             engine.raft().state(),
             State::Follower,
             "the election should be postponed"
         );
         let then = after(late, heartbeat);
-        step_all(&mut engine, &mut lateness, then, []);
+        step_all(&mut engine, &mut pause_detector, then, []);
         assert_eq!(
             engine.raft().state(),
             State::PreCandidate,

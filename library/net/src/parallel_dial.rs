@@ -11,10 +11,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::attempt::{Attempt, HandshakeError};
-use crate::hello::{Answer, Greeting};
+use crate::hello::{Greeting, HandshakeReply};
 use crate::link::Link;
 use crate::shared::Shared;
-use crate::{Options, Reason, Refusal, Side};
+use crate::{Options, Reason, Rejection, Side};
 
 /// The reason why no connection was established.
 #[derive(Debug)]
@@ -22,9 +22,9 @@ pub(crate) enum DialError {
     /// No replica responded, or the link stopped dialing.
     Unreachable(io::Error),
     /// The remote replica rejected the connection.
-    Refused(Refusal),
+    Rejected(Rejection),
     /// The remote replica is not the expected one.
-    Another(Refusal),
+    Another(Rejection),
 }
 
 impl From<io::Error> for DialError {
@@ -51,7 +51,7 @@ impl From<&Options> for Limits {
     }
 }
 
-pub(crate) struct Race<'a> {
+pub(crate) struct ParallelDial<'a> {
     link: &'a Link,
     shared: &'a Shared,
     greeting: &'a Greeting,
@@ -61,7 +61,7 @@ pub(crate) struct Race<'a> {
     /// The attempts in progress, oldest first.
     attempts: Vec<Attempt>,
     /// The number of attempts started so far.
-    begun: usize,
+    started: usize,
     /// The start time of the next concurrent attempt. The one after it follows `interval` later.
     next: Instant,
     interval: Duration,
@@ -69,7 +69,7 @@ pub(crate) struct Race<'a> {
     error: DialError,
 }
 
-impl<'a> Race<'a> {
+impl<'a> ParallelDial<'a> {
     pub(crate) fn new(
         link: &'a Link,
         shared: &'a Shared,
@@ -84,7 +84,7 @@ impl<'a> Race<'a> {
             name,
             targets,
             attempts: Vec::new(),
-            begun: 0,
+            started: 0,
             next: Instant::now(),
             interval: shared.options.attempt_interval,
             error: DialError::Unreachable(ErrorKind::AddrNotAvailable.into()),
@@ -95,7 +95,7 @@ impl<'a> Race<'a> {
     pub(crate) fn run(
         mut self,
         limits: Limits,
-        accept: impl Fn(Answer) -> Result<(), HandshakeError>,
+        accept: impl Fn(HandshakeReply) -> Result<(), HandshakeError>,
     ) -> Result<Attempt, DialError> {
         let begin = Instant::now();
         loop {
@@ -129,7 +129,7 @@ impl<'a> Race<'a> {
     /// Returns the start time of the next attempt, if any.
     fn next(&self) -> Option<Instant> {
         let is_answered = !matches!(self.error, DialError::Unreachable(_));
-        match (self.attempts.is_empty(), self.begun < self.targets.len()) {
+        match (self.attempts.is_empty(), self.started < self.targets.len()) {
             (true, true) => Some(Instant::now()),
             (true, false) => None,
             (false, false) if is_answered => None,
@@ -138,8 +138,8 @@ impl<'a> Race<'a> {
     }
 
     fn begin(&mut self) {
-        let target = self.targets[self.begun % self.targets.len()];
-        self.begun += 1;
+        let target = self.targets[self.started % self.targets.len()];
+        self.started += 1;
         self.next = Instant::now() + self.interval;
         self.interval = (self.interval * 2).min(self.shared.options.max_backoff);
         match Attempt::begin(target, self.name, self.greeting, self.shared) {
@@ -151,7 +151,7 @@ impl<'a> Race<'a> {
     /// Advances all attempts and returns the first one that is accepted.
     fn advance(
         &mut self,
-        accept: impl Fn(Answer) -> Result<(), HandshakeError>,
+        accept: impl Fn(HandshakeReply) -> Result<(), HandshakeError>,
     ) -> Option<Attempt> {
         for mut attempt in mem::take(&mut self.attempts) {
             let answer = attempt.advance();
@@ -168,16 +168,18 @@ impl<'a> Race<'a> {
         if matches!(self.error, DialError::Unreachable(_)) {
             self.error = match error {
                 HandshakeError::Io(kind) => DialError::Unreachable(kind.into()),
-                HandshakeError::Refused(reason) => DialError::Refused(self.refusal(target, reason)),
+                HandshakeError::Rejected(reason) => {
+                    DialError::Rejected(self.rejection(target, reason))
+                }
                 HandshakeError::Another(text) => {
-                    DialError::Another(self.refusal(target, Reason::ByPeer(text)))
+                    DialError::Another(self.rejection(target, Reason::ByPeer(text)))
                 }
             };
         }
     }
 
-    fn refusal(&self, target: SocketAddr, reason: Reason) -> Refusal {
-        Refusal {
+    fn rejection(&self, target: SocketAddr, reason: Reason) -> Rejection {
+        Rejection {
             side: Side::Dialing,
             peer: Some(self.link.peer),
             address: target.to_string(),
@@ -194,7 +196,7 @@ impl<'a> Race<'a> {
         match (&self.error, self.connected()) {
             (DialError::Unreachable(_), None) => DialError::Unreachable(ErrorKind::TimedOut.into()),
             (DialError::Unreachable(_), Some(silent)) => {
-                DialError::Refused(self.refusal(silent.target, Reason::Unfinished))
+                DialError::Rejected(self.rejection(silent.target, Reason::Unfinished))
             }
             _ => self.error,
         }

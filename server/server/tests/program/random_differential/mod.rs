@@ -2,12 +2,12 @@
 //! equal.
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`. Each scenario
-//! has its own seed and two new servers. `LITTLE_RAFT_STORIES` is the number of scenarios, and
-//! `LITTLE_RAFT_STORIES_SEED` is the first seed.
+//! has its own seed and two new servers. `LITTLE_RAFT_SCENARIOS` is the number of scenarios, and
+//! `LITTLE_RAFT_SCENARIOS_SEED` is the first seed.
 
-mod draw;
+mod generate;
 mod listener;
-mod shorten;
+mod shrink;
 mod side;
 mod step;
 
@@ -19,13 +19,13 @@ use crate::bound;
 use crate::common::Server;
 use crate::common::skipped::skipped;
 use crate::random::Random;
-use draw::Generator;
-use shorten::{shorten, simplify};
+use generate::Generator;
+use shrink::{shrink, simplify};
 use side::Side;
 use step::Step;
 
-const SEED: &str = "LITTLE_RAFT_STORIES_SEED";
-const COUNT: &str = "LITTLE_RAFT_STORIES";
+const SEED: &str = "LITTLE_RAFT_SCENARIOS_SEED";
+const COUNT: &str = "LITTLE_RAFT_SCENARIOS";
 const COUNT_DEFAULT: u64 = 6;
 const STEPS: usize = 500;
 /// The number of steps between lookups of the latest revision.
@@ -78,15 +78,15 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
 
 /// Runs the scenario for `seed`.
 fn run_random(etcd: &Path, seed: u64) -> Option<Difference> {
-    let mut draw = Generator {
+    let mut generate = Generator {
         random: Random::new(seed),
         newest: 0,
     };
     let mut left = STEPS;
     run_scenario(etcd, |newest| {
-        draw.newest = newest;
+        generate.newest = newest;
         left = left.checked_sub(1)?;
-        Some(draw.step())
+        Some(generate.step())
     })
 }
 
@@ -119,10 +119,10 @@ fn random_request_responses_match_etcd() {
 
 /// Shrinks the scenario and describes how the responses differ.
 fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let first = difference.scenario.clone();
     let mut fails = |scenario: &[Step]| {
-        if begun.elapsed() > SHORTENING {
+        if started_at.elapsed() > SHORTENING {
             return false;
         }
         let again = rerun(etcd, scenario);
@@ -132,7 +132,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
         }
         fails
     };
-    let short = shorten(first, &mut fails);
+    let short = shrink(first, &mut fails);
     simplify(short, Step::simpler, &mut fails);
     let Difference {
         scenario,
@@ -149,7 +149,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let scenario: Vec<String> = scenario.iter().map(|step| format!("{step:?}")).collect();
     format!(
         "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
-         {SEED}={seed} {COUNT}=1 cargo test -p littleraft-server --test program random_stories",
+         {SEED}={seed} {COUNT}=1 cargo test -p littleraft-server --test program random_differential",
         scenario.join("\n"),
         only(&theirs, &mine),
         only(&mine, &theirs)

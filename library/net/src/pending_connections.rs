@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use crate::hello::{HEAD_BYTES, greeting_head};
 use crate::shared::Shared;
-use crate::{Reason, Refusal, Side};
+use crate::{Reason, Rejection, Side};
 
 /// The maximum number of connections without a thread.
 pub(crate) const ARRIVALS_MAX: usize = 128;
@@ -24,7 +24,7 @@ const HANDSHAKE_RECORD: u8 = 22;
 const RECORD_BYTES_MAX: usize = 16 << 10;
 
 /// An accepted connection and the bytes read from it so far.
-pub(crate) struct Arrival {
+pub(crate) struct PendingConnection {
     pub stream: TcpStream,
     pub from: SocketAddr,
     /// The handshake deadline.
@@ -42,7 +42,7 @@ enum Stage {
     Complete,
 }
 
-impl Arrival {
+impl PendingConnection {
     /// Returns the address that identifies the dialer's host. IPv6 addresses are truncated to their
     /// /64 prefix, because one host can use the entire network.
     pub(crate) fn origin(&self) -> IpAddr {
@@ -75,7 +75,7 @@ impl Arrival {
 
     /// Reports an incomplete handshake. Always returns `false`.
     fn give_up(&self, shared: &Shared) -> bool {
-        shared.refuse(Refusal {
+        shared.reject(Rejection {
             side: Side::Accepting,
             peer: None,
             address: self.from.to_string(),
@@ -104,14 +104,14 @@ fn message_bytes(bytes: &[u8], is_tls: bool) -> Option<usize> {
 
 /// The connections without a thread, oldest first.
 #[derive(Default)]
-pub(crate) struct Arrivals {
-    all: Vec<Arrival>,
+pub(crate) struct PendingConnections {
+    all: Vec<PendingConnection>,
 }
 
-impl Arrivals {
+impl PendingConnections {
     /// Adds a connection, whose socket must be non-blocking.
     pub(crate) fn add(&mut self, stream: TcpStream, from: SocketAddr, shared: &Shared) {
-        self.all.push(Arrival {
+        self.all.push(PendingConnection {
             stream,
             from,
             deadline: Instant::now() + shared.options.handshake_timeout,
@@ -119,7 +119,7 @@ impl Arrivals {
             stage: Stage::Incomplete,
         });
         if self.all.len() > ARRIVALS_MAX {
-            let counts = counts(self.all.iter().map(Arrival::origin));
+            let counts = counts(self.all.iter().map(PendingConnection::origin));
             let all = self.all.iter().enumerate();
             let closed = all.min_by_key(|(_, it)| Reverse(counts[&it.origin()]));
             self.all.remove(closed.map_or(0, |(at, _)| at));
@@ -154,8 +154,8 @@ impl Arrivals {
 
     /// Removes and returns the next connection to get a thread, which is the newest one from the
     /// address with the fewest connections.
-    pub(crate) fn take_next(&mut self) -> Option<Arrival> {
-        let counts = counts(self.all.iter().map(Arrival::origin));
+    pub(crate) fn take_next(&mut self) -> Option<PendingConnection> {
+        let counts = counts(self.all.iter().map(PendingConnection::origin));
         let all = self.all.iter().enumerate();
         let ready = all.filter(|(_, it)| it.stage != Stage::Incomplete);
         let (at, _) = ready.max_by_key(|(_, it)| (it.stage, Reverse(counts[&it.origin()])))?;

@@ -16,13 +16,13 @@ const IDLE_MAX: usize = 32;
 
 /// Sends requests to replicas by address, reusing connections. It can be shared between threads.
 #[derive(Default)]
-pub struct Callers {
+pub struct ConnectionPool {
     tls: Option<Tls>,
     /// The idle connections and their addresses, least recently used first.
     idle: Mutex<VecDeque<(String, Caller)>>,
 }
 
-impl Callers {
+impl ConnectionPool {
     /// Creates an empty pool. `tls` is required if the replicas use TLS.
     pub fn new(tls: Option<Tls>) -> Self {
         let idle = Mutex::default();

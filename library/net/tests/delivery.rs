@@ -86,7 +86,7 @@ fn oversized_message_is_dropped_and_reported() {
     });
     one.tcp
         .send(ReplicaId(2), append(1, 2, 1, vec![0; 2000].into()));
-    one.recorder.wait_refusal("exceeds the limit of 1000");
+    one.recorder.wait_rejection("exceeds the limit of 1000");
     one.tcp.send(ReplicaId(2), read(1, 2, 2));
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 2)]);
 }
