@@ -19,7 +19,7 @@ use little_raft_engine::event::Event;
 /// When it is dropped, the transport must stop delivering messages and shut down its threads.
 pub trait Cluster: Send + Sync + 'static {
     /// Starts passing incoming messages to [`Inbox::deliver`] and incoming requests to
-    /// [`Inbox::respond`]. It is called once, before the first message is sent.
+    /// [`Inbox::respond`]. It is called once, before the replica opens its storage.
     ///
     /// # Errors
     /// An error prevents the replica from starting.

@@ -39,7 +39,8 @@ struct Hub {
 
 #[derive(Default)]
 struct Links {
-    inboxes: BTreeMap<ReplicaId, Inbox>,
+    /// The started links by id and start number. If an id has several, the newest one receives.
+    inboxes: BTreeMap<(ReplicaId, u64), Inbox>,
     /// The replica at each address. A replica registers only its own address, so that a peer with
     /// an outdated membership cannot overwrite the mapping.
     addresses: BTreeMap<String, ReplicaId>,
@@ -58,7 +59,7 @@ impl MemoryCluster {
         MemoryLink {
             hub: self.clone(),
             id: id.into(),
-            is_started: false,
+            number: None,
             routes: Mutex::default(),
         }
     }
@@ -75,8 +76,8 @@ impl MemoryCluster {
     pub fn isolate(&self, id: impl Into<ReplicaId>) {
         let id = id.into();
         self.change(|links| {
-            let others = links.inboxes.keys().filter(|&&other| other != id);
-            let both = others.flat_map(|&other| [(id, other), (other, id)]);
+            let others = links.inboxes.keys().filter(|(other, _)| *other != id);
+            let both = others.flat_map(|&(other, _)| [(id, other), (other, id)]);
             links.cut.extend(both);
         });
     }
@@ -106,7 +107,8 @@ impl MemoryCluster {
 struct MemoryLink {
     hub: MemoryCluster,
     id: ReplicaId,
-    is_started: bool,
+    /// The hub's version when this link was started.
+    number: Option<u64>,
     routes: Mutex<Routes>,
 }
 
@@ -122,7 +124,11 @@ impl MemoryLink {
         let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
         if routes.version != self.hub.version() {
             let links = self.hub.links();
-            routes.inboxes = links.inboxes.clone();
+            let inboxes = links.inboxes.iter();
+            routes.inboxes = BTreeMap::new();
+            routes
+                .inboxes
+                .extend(inboxes.map(|((to, _), inbox)| (*to, inbox.clone())));
             routes
                 .inboxes
                 .retain(|to, _| !links.cut.contains(&(self.id, *to)));
@@ -134,9 +140,9 @@ impl MemoryLink {
 
 impl Cluster for MemoryLink {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.is_started = true;
         self.hub.change(|links| {
-            links.inboxes.insert(self.id, inbox);
+            let number = *self.number.insert(self.hub.version());
+            links.inboxes.insert((self.id, number), inbox);
         });
         Ok(())
     }
@@ -176,9 +182,9 @@ impl Cluster for MemoryLink {
 
 impl Drop for MemoryLink {
     fn drop(&mut self) {
-        if self.is_started {
+        if let Some(number) = self.number {
             self.hub.change(|links| {
-                links.inboxes.remove(&self.id);
+                links.inboxes.remove(&(self.id, number));
             });
         }
     }

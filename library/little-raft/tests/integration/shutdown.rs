@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread;
 
-use crate::common::{Journal, TestCluster, Watchdog, outcome, until};
-use little_raft::cluster::{Inbox, Message, ReplicaId};
+use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, until};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
 
@@ -82,4 +82,20 @@ fn panic_in_transport_start_reaches_caller() {
     let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default)));
     let panic = started.expect_err("panic should propagate");
     assert_eq!(panic.downcast_ref(), Some(&"injected panic"));
+}
+
+#[test]
+fn failed_second_start_leaves_the_running_replica_connected() {
+    let (hub, dir) = (MemoryCluster::new(), Dir::new("second-start"));
+    let start = |id: u64| {
+        Replica::builder(id)
+            .members([(1, "a"), (2, "b")])
+            .data_dir(dir.0.join(id.to_string()))
+            .cluster(hub.link(id))
+            .start(Journal::default)
+    };
+    let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
+    start(1).expect_err("directory should be locked");
+    until("a commit", || outcome(replicas[0].propose("x".into())).ok());
+    stop(replicas);
 }
