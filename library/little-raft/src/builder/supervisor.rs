@@ -47,6 +47,8 @@ enum Progress<M: RawStateMachine> {
     Started(Box<RaftThread<M>>),
     /// The pending repair is waiting for the other members, for the given reason.
     Waiting(String),
+    /// The member was removed from the cluster, so it needs no repair.
+    Removed,
 }
 
 impl<M: RawStateMachine> Supervisor<M> {
@@ -87,8 +89,10 @@ impl<M: RawStateMachine> Supervisor<M> {
         };
         let progress = supervisor.advance();
         let progress = progress.map_err(|error| error.expect("no engine should have run yet"))?;
-        if let Progress::Waiting(reason) = &progress {
-            supervisor.publish_repair(reason.clone())?;
+        match &progress {
+            Progress::Started(_) => {}
+            Progress::Waiting(reason) => supervisor.publish_repair(reason.clone())?,
+            Progress::Removed => supervisor.runtime.stop_permanently(StopReason::Removed),
         }
         let sent = sender.send((supervisor, progress));
         assert!(sent.is_ok(), "Raft thread should still be waiting");
@@ -149,6 +153,7 @@ impl<M: RawStateMachine> Supervisor<M> {
                 Ok(Progress::Started(raft_thread)) => return Ok(*raft_thread),
                 _ if self.settings.stopping.is_cancelled() => return Err(reason),
                 Ok(Progress::Waiting(waiting)) => waiting,
+                Ok(Progress::Removed) => return Err(StopReason::Removed),
                 Err(error) => return Err(error.map_or(reason, restart_failed)),
             };
             if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
@@ -179,12 +184,11 @@ impl<M: RawStateMachine> Supervisor<M> {
                         self.pending = Some(repair);
                         return Ok(Progress::Waiting(reason));
                     }
+                    Some(Err(HealError::Removed)) => return Ok(Progress::Removed),
                     None | Some(Err(HealError::Alone)) => return Err(repair.error),
                     Some(Err(why)) => {
                         tracing::error!(id = %self.settings.id, "cannot repair this member: {why}");
-                        if matches!(why, HealError::Removed) {
-                            self.runtime.stop_permanently(StopReason::Removed);
-                        }
+
                         return Err(repair.error);
                     }
                 }

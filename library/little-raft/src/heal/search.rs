@@ -34,6 +34,7 @@ impl Healing {
                         .committed_members(peers, &peer)
                         .is_some_and(|it| lacks_self(&it.members))
                 {
+                    self.remove_outer_copy();
                     return Err(HealError::Removed);
                 }
                 attempt(&peer, reply)

@@ -860,4 +860,13 @@ fn waiting_member_stops_if_it_was_removed() {
         until("the stop", || cluster.at(3).status().stopped),
         StopReason::Removed
     );
+    assert!(!cluster.dir.0.join("3.member").exists());
+
+    // This time, the peers already respond during startup.
+    cluster.stop(3);
+    cluster.start(3);
+    assert_eq!(
+        until("the stop", || cluster.at(3).status().stopped),
+        StopReason::Removed
+    );
 }

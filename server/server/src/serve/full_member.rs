@@ -69,7 +69,8 @@ pub(super) fn serve(
     watcher.start(config, &replica)?;
     let ended = loop {
         let opened = lock(&shared);
-        if let Some(reader) = opened.reader.as_ref().filter(|_| !replica.is_repairing()) {
+        let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
+        if let Some(reader) = opened.reader.as_ref().filter(|_| is_running) {
             let tokens = first_tokens.take().map_or_else(|| tokens(config), Ok)?;
             monitoring
                 .metrics
@@ -99,6 +100,9 @@ pub(super) fn serve(
     };
     // The replica can still fail here, while writing its remaining data.
     let stopped = replica.stop().wait();
+    if replica.status().stopped == Some(StopReason::Removed) {
+        return Ok(Some(StopReason::Removed));
+    }
     match lock(&shared).take_failure() {
         Some(error) => Err(error),
         None => Ok(ended.or(stopped.err())),
