@@ -11,22 +11,41 @@ use crate::Tls;
 use crate::call::Caller;
 use crate::shared::lock;
 
-/// The maximum number of idle connections. Each occupies a thread on the remote replica.
+/// The default limit of idle connections. Each occupies a thread on the remote replica.
 const IDLE_MAX: usize = 32;
 
 /// Sends requests to replicas by address, reusing connections. It can be shared between threads.
-#[derive(Default)]
 pub struct ConnectionPool {
     tls: Option<Tls>,
+    idle_max: usize,
     /// The idle connections and their addresses, least recently used first.
     idle: Mutex<VecDeque<(String, Caller)>>,
+}
+
+impl Default for ConnectionPool {
+    fn default() -> Self {
+        Self::new(None)
+    }
 }
 
 impl ConnectionPool {
     /// Creates an empty pool. `tls` is required if the replicas use TLS.
     pub fn new(tls: Option<Tls>) -> Self {
         let idle = Mutex::default();
-        Self { tls, idle }
+        Self {
+            tls,
+            idle_max: IDLE_MAX,
+            idle,
+        }
+    }
+
+    /// Closes each connection after its request, which suits rare requests.
+    #[must_use]
+    pub fn without_reuse(self) -> Self {
+        Self {
+            idle_max: 0,
+            ..self
+        }
     }
 
     /// Sends a request to the replica at `address` (`host:port`) and returns the response.
@@ -45,10 +64,10 @@ impl ConnectionPool {
         };
         let response = caller.call(request, timeout).map_err(io::Error::other)?;
         let mut idle = lock(&self.idle);
-        if idle.len() == IDLE_MAX {
+        idle.push_back((address.to_owned(), caller));
+        if idle.len() > self.idle_max {
             idle.pop_front();
         }
-        idle.push_back((address.to_owned(), caller));
         Ok(response)
     }
 

@@ -81,10 +81,18 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Returns a client for the other members, whose requests fail once the replica is stopped.
     pub(super) fn peers(&self) -> RemotePeers {
+        self.peers_through(self.dialer())
+    }
+
+    pub(super) fn dialer(&self) -> Dialer {
         #[cfg(feature = "net")]
-        let dialer = Dialer::new(self.tls.clone());
+        return Dialer::new(self.tls.clone());
         #[cfg(not(feature = "net"))]
-        let dialer = Dialer::default();
+        return Dialer::default();
+    }
+
+    /// Like [`peers`](Self::peers), with the dialer to use unless the transport is custom.
+    pub(super) fn peers_through(&self, dialer: Dialer) -> RemotePeers {
         let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
         RemotePeers(Arc::new(self.stopping.wrap(cluster)))
     }

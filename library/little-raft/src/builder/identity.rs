@@ -89,7 +89,7 @@ impl<M: RawStateMachine> Builder<M> {
             settings,
             addresses: addresses.cloned().collect(),
             foreign_peers: self.foreign_peers.clone(),
-            peers: self.peers(),
+            peers: self.peers_through(self.dialer().without_reuse()),
         }
     }
 

@@ -28,6 +28,16 @@ impl Dialer {
     }
 }
 
+impl Dialer {
+    /// Keeps no idle connections, each of which would occupy a thread on a peer.
+    pub(crate) fn without_reuse(self) -> Self {
+        Self {
+            #[cfg(feature = "net")]
+            connection_pool: self.connection_pool.without_reuse(),
+        }
+    }
+}
+
 impl Cluster for Dialer {
     fn start(&mut self, _: Inbox) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
