@@ -79,12 +79,12 @@ impl Attempt {
             }
             // The greeting is small enough to fit in the send buffer of a new socket.
             self.dialed
-                .handle_connection(|channel| channel.write_all(greeting))?;
+                .with_channel(|channel| channel.write_all(greeting))?;
             self.greeting = None;
         }
         let answer = &mut self.answer;
         self.dialed
-            .handle_connection(|channel| read_answer(channel, answer))
+            .with_channel(|channel| read_answer(channel, answer))
     }
 
     /// Returns whether the TCP connection is established.

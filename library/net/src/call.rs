@@ -48,7 +48,7 @@ impl Caller {
         self.dialed.stream.set_read_timeout(timeout);
         self.dialed.stream.set_write_timeout(timeout);
         let frames = &mut self.frames;
-        self.dialed.handle_connection(|channel| {
+        self.dialed.with_channel(|channel| {
             channel.write_all(&frame::wrap(request))?;
             frames.next(&mut Once(channel)).map_err(|end| match end {
                 End::Closed => io::Error::new(ErrorKind::TimedOut, "no response received"),
@@ -100,7 +100,7 @@ impl Dialed {
                 stream.set_read_timeout(timeout);
                 stream.set_write_timeout(timeout);
                 let mut dialed = Self { stream, session };
-                let answer = dialed.handle_connection(|channel| exchange(greeting, channel))?;
+                let answer = dialed.with_channel(|channel| exchange(greeting, channel))?;
                 Ok((answer, dialed))
             });
             match dialed {
@@ -114,13 +114,10 @@ impl Dialed {
         Err(error)
     }
 
-    pub(crate) fn handle_connection<T>(
-        &mut self,
-        handle_connection: impl FnOnce(&mut dyn Channel) -> T,
-    ) -> T {
+    pub(crate) fn with_channel<T>(&mut self, action: impl FnOnce(&mut dyn Channel) -> T) -> T {
         match &mut self.session {
-            None => handle_connection(&mut &self.stream),
-            Some(session) => handle_connection(&mut session.over(&self.stream)),
+            None => action(&mut &self.stream),
+            Some(session) => action(&mut session.over(&self.stream)),
         }
     }
 }
