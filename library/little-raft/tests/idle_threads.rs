@@ -5,6 +5,8 @@
 
 mod common;
 
+use std::time::Duration;
+
 use common::{Dir, Journal, members, outcome, stop, timing, until};
 use little_raft::Replica;
 
@@ -17,14 +19,22 @@ fn threads() -> usize {
 fn idle_replica_of_three_has_twelve_threads() {
     let (dir, members) = (Dir::new("idle-threads"), members(3));
     let before = threads();
-    let replicas = [1, 2, 3].map(|id: u64| {
+    let start = |id: u64| {
         Replica::builder(id)
             .members(members.clone())
             .data_dir(dir.0.join(id.to_string()))
             .timing(timing())
+            .bootstrap(|bootstrap| bootstrap.wait_for_all = true)
+            .options(|options| {
+                (options.recorder_bytes, options.timeout) = (0, Duration::from_secs(2))
+            })
             .start(Journal::default)
             .expect("replica should start")
-    });
+    };
+    // While they wait for the third member, the others probe each other.
+    let [first, second] = [1, 2].map(start);
+    outcome(first.read(|_| ())).expect_err("cluster should have no leader");
+    let replicas = [first, second, start(3)];
     for replica in &replicas {
         until("a commit", || outcome(replica.propose("x".into())).ok());
     }

@@ -44,7 +44,8 @@ impl<M: RawStateMachine> Background<M> {
         recorder: Option<RecordWriter>,
         member_file: Option<(MemberFileWriter, Discovery)>,
     ) -> Self {
-        let mut member_file = member_file.map(|it| Worker::new(runtime, "raft-member-file", it));
+        let mut member_file =
+            member_file.map(|it| Worker::new(runtime, Pool::serial("raft-member-file"), it));
         if let Some(worker) = &mut member_file {
             worker.push(|runtime, (writer, _)| {
                 if let Some(repair) = writer.last_repair().filter(|it| it.ended.is_none()) {
@@ -53,11 +54,13 @@ impl<M: RawStateMachine> Background<M> {
                 member_file::update(runtime, writer);
             });
         }
+        // Every heartbeat is recorded, so the recorder keeps its thread between jobs.
+        let recorder_pool = Pool::new("raft-record", 1, Duration::from_secs(10));
         Self {
             runtime: runtime.clone(),
-            files: Worker::new(runtime, "raft-files", files),
-            scrub: Worker::new(runtime, "raft-scrub", scrubber),
-            recorder: recorder.map(|it| Worker::new(runtime, "raft-record", (it, false))),
+            files: Worker::new(runtime, Pool::serial("raft-files"), files),
+            scrub: Worker::new(runtime, Pool::serial("raft-scrub"), scrubber),
+            recorder: recorder.map(|it| Worker::new(runtime, recorder_pool, (it, false))),
             member_file,
             last_chunk: None,
             next_tick: 0,
@@ -176,11 +179,11 @@ struct Worker<M: RawStateMachine, S> {
 }
 
 impl<M: RawStateMachine, S: Send + 'static> Worker<M, S> {
-    fn new(runtime: &Arc<Runtime<M>>, name: &'static str, state: S) -> Self {
+    fn new(runtime: &Arc<Runtime<M>>, pool: Arc<Pool>, state: S) -> Self {
         Self {
             runtime: runtime.clone(),
             state: Arc::new(Mutex::new(state)),
-            pool: Pool::serial(name),
+            pool,
             busy_at: Instant::now(),
         }
     }
