@@ -173,6 +173,7 @@ impl Raft {
         copy.common.now = Now::default();
         copy.common.random = Random(0);
         copy.common.estimator = Estimator::default();
+        copy.common.failed_terms = 0;
         copy.common.reads.began_at = 0;
         copy.common.out = Outputs::default();
         copy.hash(hasher);

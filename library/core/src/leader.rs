@@ -206,16 +206,17 @@ impl Leader {
     }
 
     /// Returns how long this leader lets the followers elect a successor after it has stepped down.
-    /// They may be far apart, so the delay doubles with each term in which nothing was committed.
-    pub(crate) fn campaign_delay(&self, common: &Common) -> u64 {
+    /// They may be far apart, so the delay doubles with each term that it has led in vain.
+    pub(crate) fn campaign_delay(&self, common: &mut Common) -> u64 {
         if !self.followers_form_quorum(common) {
             return 0;
         }
+        let terms_since_commit = common.term - common.log.term_at(common.committed).unwrap_or(0);
+        common.failed_terms = (common.failed_terms + 1).min(terms_since_commit);
         let timeouts = self.progress.values().map(|peer| peer.timeout(common));
-        let terms = common.term - common.log.term_at(common.committed).unwrap_or(0);
         timeouts
             .fold(0, u64::max)
-            .saturating_mul(1 << terms.min(16))
+            .saturating_mul(1 << common.failed_terms.min(16))
             .min(TIMEOUT_MAX)
     }
 

@@ -122,6 +122,8 @@ pub(crate) struct Common {
     /// The end of the grace period that follows a change of the timeouts. The leader does not step
     /// down during this period.
     pub(crate) no_step_down_before: Option<u64>,
+    /// The number of terms that this replica has led in a row without a commit.
+    pub(crate) failed_terms: u64,
     pub(crate) disk: Disk,
     pub(crate) has_disk_space: bool,
     /// Whether the state machine has stopped making progress.
@@ -139,7 +141,8 @@ codec_struct! {
     Common {
         config, process, now, random, peers, outbox, term, vote, committed, log, status, lost_up_to, leader,
         leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
-        no_step_down_before, disk, has_disk_space, is_apply_stalled, is_apply_paused, applying,
+        no_step_down_before, failed_terms,
+        disk, has_disk_space, is_apply_stalled, is_apply_paused, applying,
         duplicate_evidence, estimator, crash, out, reported
      }
 }
@@ -185,6 +188,7 @@ impl Raft {
             own_timing: config.timing,
             cluster_timing: None,
             no_step_down_before: None,
+            failed_terms: 0,
             disk: Disk::default(),
             has_disk_space: true,
             is_apply_stalled: false,
