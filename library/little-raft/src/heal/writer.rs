@@ -15,6 +15,7 @@ pub struct MemberFileWriter {
     pub(crate) healing: Healing,
     pub(crate) identity: Identity,
     pub(crate) file: Option<MemberFile>,
+    has_failed: bool,
 }
 
 impl MemberFileWriter {
@@ -25,7 +26,13 @@ impl MemberFileWriter {
             healing,
             identity,
             file,
+            has_failed: false,
         }
+    }
+
+    /// Returns whether the last write failed, in which case the update must be repeated.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Returns the latest repair, which may still be in progress.
@@ -39,8 +46,11 @@ impl MemberFileWriter {
     pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
         let mut events = self.record(members, now);
         let file = self.file.iter();
-        let warnings = file.flat_map(|file| self.healing.write_member_file(file));
-        events.extend(warnings.map(Event::Warning));
+        let warnings = Vec::from_iter(file.flat_map(|file| self.healing.write_member_file(file)));
+        let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
+        if !had_failed {
+            events.extend(warnings.into_iter().map(Event::Warning));
+        }
         events
     }
 

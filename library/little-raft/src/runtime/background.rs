@@ -18,7 +18,8 @@ use crate::pool::{Job, Pool};
 
 /// The resolution of the timers, in nanoseconds.
 const TICK: u64 = 100_000_000;
-/// The interval at which a replica with an empty log checks its cluster.
+/// The interval at which a replica with an empty log checks its cluster, and at which a failed
+/// write of the member file is retried.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
 /// sender's own timeout is shorter.
@@ -32,6 +33,8 @@ pub(super) struct Background<M: RawStateMachine> {
     /// The flight recorder's writer, and whether it has failed before.
     recorder: Option<Worker<M, (RecordWriter, bool)>>,
     member_file: Option<Worker<M, (MemberFileWriter, Discovery)>>,
+    /// Whether the membership has changed since the last update of the member file was started.
+    has_new_members: bool,
     last_chunk: Option<Instant>,
     next_tick: u64,
 }
@@ -62,6 +65,7 @@ impl<M: RawStateMachine> Background<M> {
             scrub: Worker::new(runtime, Pool::serial("raft-scrub"), scrubber),
             recorder: recorder.map(|it| Worker::new(runtime, recorder_pool, (it, false))),
             member_file,
+            has_new_members: false,
             last_chunk: None,
             next_tick: 0,
         }
@@ -100,15 +104,17 @@ impl<M: RawStateMachine> Background<M> {
     }
 
     pub(super) fn members_changed(&mut self) {
-        if let Some(worker) = &mut self.member_file {
-            worker.push(|runtime, (writer, _)| member_file::update(runtime, writer));
-        }
+        self.has_new_members = true;
+        self.poll_member_file();
     }
 
     /// Records the stop reason, if it affects the next start.
     pub(super) fn engine_ended(&mut self) {
         let reason = self.runtime.status.stop_reason();
         if let Some((worker, reason)) = self.member_file.as_mut().zip(reason) {
+            if self.has_new_members {
+                worker.push(|runtime, (writer, _)| member_file::update(runtime, writer));
+            }
             worker.push(move |_, (writer, _)| writer.stopped(&reason));
         }
     }
@@ -129,16 +135,11 @@ impl<M: RawStateMachine> Background<M> {
             self.files.push(|_, files| files.pause_snapshot());
         }
         self.poll_scrub();
-        self.poll_cluster_check();
+        self.poll_member_file();
     }
 
     fn poll_scrub(&mut self) {
-        let Some((healing, idle)) = self
-            .runtime
-            .settings
-            .healing
-            .as_ref()
-            .zip(self.scrub.poll())
+        let (Some(healing), Some(idle)) = (&self.runtime.settings.healing, self.scrub.poll())
         else {
             return;
         };
@@ -150,11 +151,16 @@ impl<M: RawStateMachine> Background<M> {
         }
     }
 
-    fn poll_cluster_check(&mut self) {
+    fn poll_member_file(&mut self) {
         let Some(worker) = &mut self.member_file else {
             return;
         };
         let Some(idle) = worker.poll() else { return };
+        // The lock is free, because the worker is idle.
+        let must_retry = idle >= PROBE_INTERVAL && lock(&worker.state).0.has_failed();
+        if std::mem::take(&mut self.has_new_members) || must_retry {
+            worker.push(|runtime, (writer, _)| member_file::update(runtime, writer));
+        }
         let is_requested = self
             .runtime
             .needs_cluster_check

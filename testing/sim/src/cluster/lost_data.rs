@@ -190,8 +190,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
-        let (_, recorded) = self.hosts[&id].member_file.as_ref()?;
-        Some(&recorded.as_ref()?.members)
+        let (writer, recorded) = self.hosts[&id].member_file.as_ref()?;
+        (!writer.has_failed()).then_some(&recorded.as_ref()?.members)
     }
 
     /// Records that a replica has started. If it had lost only its state, it has fetched a snapshot
@@ -243,7 +243,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.random.chance(300) {
             return self.lose_state(id);
         }
-        if !self.can_be_spared(id) {
+        // A repair finds its peers through the member file, which a full disk may have delayed.
+        let lacks_peers = self.hosts[&id].setup.heals && self.recorded_members(id).is_none();
+        if !self.can_be_spared(id) || lacks_peers {
             return;
         }
         let host = self.hosts.get_mut(&id).expect("replica should exist");

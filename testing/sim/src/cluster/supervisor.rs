@@ -76,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (members, instance) = (running.membership(), running.raft().instance());
         let is_recorded =
             |it: &Membership| (&it.members, it.instance) == (&members.members, instance);
-        if !recorded.as_ref().is_some_and(is_recorded) {
+        if writer.has_failed() || !recorded.as_ref().is_some_and(is_recorded) {
             let members = Membership {
                 instance,
                 ..members.clone()
