@@ -100,6 +100,7 @@ impl ReplicaOptions {
         let observer = Arc::clone(&metrics);
         let builder = restore_if_empty(&self.archive, self.builder(name)?)?;
         let replica = start(builder.observer(move |event| observer.on_event(event)))?;
+        replica.started().wait()?;
         let archiving = ArchiveHandle::start(archive, &replica)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving, metrics))

@@ -11,6 +11,11 @@ pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
     hash(token, &normalized(initial_members))
 }
 
+/// Returns a hash of the cluster token, with which replicas compare their tokens.
+pub fn token_hash(token: &str) -> u64 {
+    cluster_id(token, &[])
+}
+
 /// Returns whether the cluster identified by `recorded` was bootstrapped with this token and these
 /// members. Different spellings of the same address are treated as equal.
 pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[Member]) -> bool {

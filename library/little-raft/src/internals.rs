@@ -6,22 +6,25 @@ pub use little_raft_core::{Campaign, IgnoreReason, StepDown, VoteRejection};
 pub use little_raft_engine::SkipCommand;
 pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
-pub use little_raft_engine::startup_decision::{PeerReply, is_token_of};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
+pub use crate::bootstrap::{
+    Bootstrap, ClusterCheck, Directory, ForeignPeers, OwnView, Settings, is_token_of,
+};
 pub use crate::builder::initial_member::InitialMember;
 #[cfg(feature = "net")]
 pub use crate::builtin::TcpCluster;
 pub use crate::builtin::WalStorage;
-pub use crate::client::request::{Demotion, Report};
+pub use crate::client::request::{Demotion, PeerReply, Report};
 pub use crate::clock::now;
 pub use crate::export::ExportedSnapshot;
-pub use crate::heal::{Corruption, HealError, Healing, MemberFile, MemberFileWriter};
-pub use crate::heal::{Peers, RemotePeers};
+pub use crate::node::{Host, Node, Opened, Step};
 pub use crate::partition::Partition;
 pub use crate::platform::drop_from_page_cache;
 pub use crate::random::random;
 #[cfg(feature = "recorder")]
 pub use crate::recorder::read as read_record;
-pub use crate::runtime::staging::staged;
+pub use crate::repair::{Corruption, HealError, Healing, MemberFile, MemberFileWriter};
+pub use crate::repair::{Peers, RemotePeers};
 pub use crate::skip::{PoisonEntries, SkipFacts, SkipMarker, SkipMarkers, SkipStep};
+pub use crate::staging::staged;

@@ -77,7 +77,7 @@
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
 //! drives the state machine. This crate adds the public API and the threads: start with
-//! `replica.rs` and `builder/mod.rs`, and then read `runtime/mod.rs`.
+//! `replica.rs` and `builder/mod.rs`, and then read `node.rs` and `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;
@@ -92,6 +92,7 @@ pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+mod bootstrap;
 mod builder;
 mod builtin;
 mod cancel;
@@ -100,8 +101,11 @@ mod clock;
 mod command;
 #[cfg(feature = "internals")]
 mod export;
-mod heal;
+mod latch;
 mod leadership;
+mod node;
+mod repair;
+mod staging;
 
 mod members;
 mod options;

@@ -11,7 +11,9 @@ use crate::command::{EncodedCommand, encode};
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
 use crate::shared_status::Status;
-use little_raft_engine::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
+use little_raft_engine::error::{
+    MembersError, ProposeError, ReadError, StartError, StopReason, TransferError,
+};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
@@ -358,6 +360,19 @@ impl<M: RawStateMachine> Replica<M> {
         let (answer, pending) = Responder::new();
         self.runtime().take_snapshot(answer);
         pending
+    }
+
+    /// Resolves once the replica has found its cluster and opened its storage, or has begun a
+    /// [repair](crate::Builder::healing) that must wait for other members. It may have no leader yet.
+    ///
+    /// Until then, the [status](Self::status) has no cluster id and no members. Requests are queued,
+    /// and their timeouts start afterward.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster rejects a [join](crate::Builder::join) or does not respond, or
+    /// if the data belongs to another cluster or cannot be repaired. The replica has then stopped.
+    pub fn started(&self) -> Pending<(), StartError> {
+        self.runtime().started.wait()
     }
 
     /// Returns the id of this replica.

@@ -19,7 +19,9 @@ pub struct Tls(Infallible);
 pub(crate) struct Session(Infallible);
 
 impl Tls {
-    pub(crate) fn check(&self) -> io::Result<()> {
+    /// Never fails, because no value of this type exists.
+    #[allow(clippy::missing_errors_doc)]
+    pub fn check(&self) -> io::Result<()> {
         match self.0 {}
     }
 

@@ -22,8 +22,8 @@ use little_raft::internals::WalStorage;
 use little_raft::internals::staged;
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::cluster_id;
+use little_raft_engine::identity::token_hash;
 use little_raft_engine::raw::{LibraryState, RawStateMachine};
-use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::storage::{Identity, Storage, save};
 use little_raft_engine::{FullSnapshot, Sessions, Versions};
 

@@ -456,9 +456,9 @@ pub enum StopReason {
     /// The state machine reported that its state is corrupt, and the state was not repaired.
     #[error("the state is corrupt: {0}")]
     CorruptState(Arc<str>),
-    /// The replica moved its corrupt data aside, but then failed to start.
-    #[error("restart after a repair failed: {error}")]
-    RestartFailed {
+    /// The replica failed to start after it had contacted its peers, or after a repair.
+    #[error("the replica failed to start: {error}")]
+    StartFailed {
         /// The message of the [`StartError`].
         error: Arc<str>,
         /// Whether data is still corrupt or missing.

@@ -1,6 +1,7 @@
 //! The error type for startup.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::{fmt, io};
 
 use little_raft_core::{ConfigError, Position, ReplicaId};
@@ -12,7 +13,7 @@ use super::{CORRUPTION_HINT, StopReason, StorageError};
 ///
 /// `Debug` prints the same text as `Display`, so that the message is readable when `main` returns
 /// the error.
-#[derive(Error)]
+#[derive(Clone, Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The initial members do not include this replica.
@@ -101,7 +102,7 @@ pub enum StartError {
     Storage(#[from] StorageError),
     /// The transport failed to start, for example because the port is in use.
     #[error("cannot start the transport: {0}")]
-    Cluster(io::Error),
+    Cluster(Arc<io::Error>),
     /// The stored state is inconsistent, because of a bug in a custom
     /// [`Storage`](crate::storage::Storage) or because its data is corrupt.
     #[error(
@@ -128,7 +129,7 @@ pub enum StartError {
     },
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
-    Machine(io::Error),
+    Machine(Arc<io::Error>),
     /// The snapshot or persisted state that precedes the first log entry is missing or corrupt.
     #[error(
         "{0}; if another member has the state, self-healing repairs this replica, or you can \
@@ -205,17 +206,26 @@ pub enum StartError {
         /// The file.
         path: PathBuf,
         /// The underlying I/O error.
-        source: io::Error,
+        source: Arc<io::Error>,
     },
+    /// The replica was stopped, or user code panicked, before the startup was complete.
+    #[error("{0}")]
+    Stopped(StopReason),
     /// A thread could not be spawned.
     #[error("cannot spawn a thread: {0}")]
-    Thread(io::Error),
+    Thread(Arc<io::Error>),
     /// A default component is required, but its Cargo feature is disabled.
     #[error(
         "this build has no {0}; enable that feature, or pass a custom implementation to the \
          builder"
     )]
     FeatureDisabled(&'static str),
+}
+
+impl crate::pending::Abandoned for StartError {
+    fn abandoned() -> Self {
+        Self::Stopped(StopReason::Requested)
+    }
 }
 
 impl fmt::Debug for StartError {

@@ -151,7 +151,11 @@ fn describe_corruption(files: &dyn SnapshotFiles, position: Position) -> String 
 }
 
 /// Returns the position and sessions that a durable state machine has persisted.
-pub(crate) fn persisted_meta<M: RawStateMachine>(
+///
+/// # Errors
+///
+/// Fails if its library state is corrupt.
+pub fn persisted_meta<M: RawStateMachine>(
     machine: &M,
     log: &SnapshotMeta,
 ) -> Result<(SnapshotMeta, Sessions), StartError> {
@@ -203,11 +207,11 @@ fn restore_newest<M: RawStateMachine>(
         {
             return Ok(None);
         }
-        restored => restored.map_err(StartError::Machine)?,
+        restored => restored.map_err(|error| StartError::Machine(error.into()))?,
     };
     version::check(sessions.versions.cluster(), M::Kind::version(machine))?;
     M::Kind::commit(machine, base.position, &library_state(base, &sessions))
-        .map_err(StartError::Machine)?;
+        .map_err(|error| StartError::Machine(error.into()))?;
     Ok(Some((base.clone(), sessions)))
 }
 

@@ -39,6 +39,30 @@ impl<M: RawStateMachine> Builder<M> {
         self.timing.check().map_err(StartError::Config)
     }
 
+    /// Checks the data directory and the ports before the replica contacts its peers,
+    /// so that `start` reports their errors, and an unusable replica is not added to a cluster.
+    pub(super) fn check_resources(&self) -> Result<(), StartError> {
+        #[cfg(feature = "net")]
+        if self.cluster.is_none() {
+            let identity = little_raft_core::Identity {
+                cluster: 0,
+                replica: self.id,
+                directory_id: 0,
+                incarnation: 0,
+                initial_members: Vec::new(),
+            };
+            drop(self.bind_tcp(&identity, false)?);
+            self.tls
+                .iter()
+                .try_for_each(little_raft_net::Tls::check)
+                .map_err(|error| StartError::Cluster(error.into()))?;
+        }
+        if !self.has_custom_storage {
+            super::state_dir::create(&self.chosen_data_dir())?;
+        }
+        Ok(())
+    }
+
     /// Checks that the addresses are distinct and that the TCP transport can dial them.
     fn check_addresses(&self) -> Result<(), StartError> {
         if let Some(address) = self

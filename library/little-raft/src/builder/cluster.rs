@@ -23,7 +23,7 @@ impl<M: RawStateMachine> Builder<M> {
         }
         exclusive(&mut cluster)
             .start(inbox)
-            .map_err(StartError::Cluster)?;
+            .map_err(|error| StartError::Cluster(error.into()))?;
         Ok(cluster)
     }
 
@@ -52,7 +52,7 @@ impl<M: RawStateMachine> Builder<M> {
             let cluster = bound.and_then(|transport| {
                 others.try_fold(transport, |transport, other| transport.and_on(other))
             });
-            let cluster = cluster.map_err(StartError::Cluster)?;
+            let cluster = cluster.map_err(|error| StartError::Cluster(error.into()))?;
             let cluster = cluster.secured_by(self.tls.clone());
             Ok(Arc::new(match self.address.clone() {
                 Some(address) => cluster.reached_at(address),

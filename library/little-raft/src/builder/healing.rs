@@ -1,21 +1,14 @@
-//! Starts a member that has lost some or all of its data.
+//! The settings for repairs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Builder;
 use crate::builtin::Dialer;
-use crate::clock;
-use crate::heal::{Healing, MemberFile, RemotePeers};
 use crate::options::HealingOptions;
+use crate::repair::{Healing, RemotePeers};
 
-use little_raft_engine::StartingReplica;
-use little_raft_engine::error::StartError;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::storage::Identity;
-
-/// An open storage, the identity that it was opened with, and the updated member file.
-pub(super) type OpenedStorage = (StartingReplica, Identity, Option<MemberFile>);
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -32,8 +25,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Data is discarded only if the cluster can replace it. Repairing a corrupt state or snapshot
     /// requires one other member, and any other repair requires a majority of the other members. If
     /// they are unavailable, the replica keeps its data and waits indefinitely, and
-    /// [`Repair::waiting`](crate::status::Repair::waiting) shows the reason. If this happens at
-    /// startup, `start` returns a replica that is already repairing.
+    /// [`Repair::waiting`](crate::status::Repair::waiting) shows the reason.
     ///
     /// Repairing corruption also requires the built-in storage and a transport that implements
     /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
@@ -66,7 +58,7 @@ impl<M: RawStateMachine> Builder<M> {
             .log_dir(self.chosen_data_dir())
             .version(version)
             .options(self.healing_options.clone());
-        healing.addresses = self.configured_addresses();
+        healing.addresses = self.plan_bootstrap().addresses;
         healing.waits_for_all = self.bootstrap.wait_for_all;
         Some(healing)
     }
@@ -95,13 +87,5 @@ impl<M: RawStateMachine> Builder<M> {
     pub(super) fn peers_through(&self, dialer: Dialer) -> RemotePeers {
         let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
         RemotePeers(Arc::new(self.stopping.wrap(cluster)))
-    }
-
-    /// Opens the storage.
-    pub(super) fn open(&mut self, machine: &mut M) -> Result<OpenedStorage, StartError> {
-        let storage = self.take_storage()?;
-        let (bootstrap, file) = self.identify(&*storage, machine)?;
-        let opening = StartingReplica::open(storage, &bootstrap, machine, clock::now())?;
-        Ok((opening, bootstrap, file))
     }
 }

@@ -1,18 +1,19 @@
 //! Inspects an initial member before it starts, so that the archive can decide whether to restore
 //! its data.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use little_raft_core::{Member, ReplicaId};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::startup_decision::is_token_of;
 use little_raft_engine::storage::Storage;
 
 use super::Builder;
+use crate::bootstrap::is_token_of;
 use crate::builtin::WalStorage;
-use crate::heal::{DAMAGED, Discovery, RemotePeers};
+use crate::repair::{DAMAGED, RemotePeers};
 
 /// A replica that is configured to bootstrap a cluster, and has not started yet.
 pub struct InitialMember {
@@ -24,7 +25,8 @@ pub struct InitialMember {
     pub token: String,
     log_dir: PathBuf,
     state: Vec<PathBuf>,
-    discovery: Discovery,
+    addresses: BTreeSet<String>,
+    peers: RemotePeers,
 }
 
 impl<M: RawStateMachine> Builder<M> {
@@ -48,7 +50,8 @@ impl<M: RawStateMachine> Builder<M> {
             token: self.bootstrap.token.clone(),
             log_dir: self.chosen_data_dir(),
             state: self.member_paths().1,
-            discovery: self.discovery(file.as_ref()),
+            addresses: self.plan_bootstrap().known_addresses(file.as_ref()),
+            peers: self.peers(),
         })
     }
 }
@@ -65,7 +68,7 @@ impl InitialMember {
 
     /// Returns whether a reachable peer with the same token has, or has had, a leader.
     pub fn finds_cluster(&self) -> bool {
-        let peers = self.discovery.probe(RemotePeers::SLOW_PROBE);
+        let peers = self.peers.probe(&self.addresses, RemotePeers::SLOW_PROBE);
         let mut started = peers
             .iter()
             .filter(|peer| peer.has_leader || peer.instance.is_some());

@@ -1,41 +1,41 @@
 //! Configures and starts a replica.
 //!
-//! `checks.rs` validates the settings, `identity.rs` and `joining.rs` determine the cluster,
-//! `healing.rs` configures repairs, and `supervisor.rs` restarts the replica after a repair.
+//! `checks.rs` validates the settings, `host.rs` turns them into the resources of a node, and
+//! `driver.rs` runs that node.
 
 mod checks;
 mod cluster;
+mod driver;
 mod healing;
-mod identity;
+mod host;
 #[cfg(feature = "internals")]
 pub(crate) mod initial_member;
-mod joining;
-mod repair;
 mod state_dir;
-mod supervisor;
 
 use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Config, Identity, Member, Message, ReplicaId, Timing};
+use little_raft_core::{Config, Member, Message, ReplicaId, Timing};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 
+use self::driver::Driver;
+use self::host::RealHost;
 use self::state_dir::Layout;
-use self::supervisor::Supervisor;
+use crate::bootstrap::ForeignPeers;
 use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{ForeignPeers, Healing, MemberFileWriter};
+use crate::node::Opened;
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
 use crate::random::random;
 #[cfg(feature = "recorder")]
 use crate::recorder::RecordFiles;
+use crate::repair::Healing;
 use crate::replica::Replica;
 use crate::runtime::{AuxWriters, RaftThread, RecordWriter, Runtime, RuntimeSettings};
 use crate::skip::SkipMarkers;
@@ -44,9 +44,7 @@ use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
 
-use little_raft_engine::identity::cluster_id;
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
-use little_raft_engine::startup_decision::token_hash;
 use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, EngineConfig};
 
@@ -88,9 +86,6 @@ pub struct Builder<M> {
     /// Set when a stop is requested, which interrupts a repair.
     stopping: Cancellation,
     foreign_peers: ForeignPeers,
-    /// How long a member without a log waits for the replies of its peers.
-    probe_timeout: Duration,
-
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -108,13 +103,8 @@ pub struct Builder<M> {
     machine: PhantomData<fn(M)>,
 }
 
-/// The maximum time by which unresponsive peers delay the first start. If they are merely distant,
-/// the running replica finds them, and restarts with a longer timeout.
-const FIRST_PROBE: Duration = Duration::from_secs(1);
 /// The minimum size of a snapshot chunk under a rate limit.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
-/// Witnesses use small segments, because they store little data and may have small disks.
-const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 
 impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
@@ -134,7 +124,6 @@ impl<M: RawStateMachine> Builder<M> {
             before_repair: None,
             stopping: Cancellation::default(),
             foreign_peers: ForeignPeers::default(),
-            probe_timeout: FIRST_PROBE,
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -172,7 +161,7 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// On its first start, the replica requests to be added as a learner, and it is promoted to
     /// voter once it has caught up. If [`change_members`](Replica::change_members) has already
-    /// added its id, it starts as that member. `start` tries `addresses` and the addresses of any
+    /// added its id, it starts as that member. It tries `addresses` and the addresses of any
     /// other [`members`](Self::members) until the cluster accepts or rejects the replica, or until
     /// the [`join_timeout`](BootstrapOptions::join_timeout) expires. Later starts read the
     /// membership from storage.
@@ -189,6 +178,7 @@ impl<M: RawStateMachine> Builder<M> {
     ///     .join(["10.0.0.1:7001", "10.0.0.2:7001"])
     ///     .address("10.0.0.4:7001")
     ///     .start(Counter::default)?;
+    /// fourth.started().wait()?; // fails if the cluster rejects the replica
     /// # Ok(())
     /// # }
     /// ```
@@ -332,6 +322,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// then restores the latest snapshot and replays the log. It calls `factory` again after a
     /// repair.
     ///
+    /// This method never waits for a peer. A replica that needs its peers, for example to join,
+    /// continues in the background, and [`Replica::started`] returns the outcome.
+    ///
     /// # Errors
     /// Returns an error if the settings are invalid or do not match the data directory, or if the
     /// storage, the transport or the state machine fails.
@@ -391,7 +384,10 @@ impl<M: RawStateMachine> Builder<M> {
                  no member file prevents a second bootstrap"
             );
         }
-        Supervisor::start(self, Box::new(factory))
+        Driver::start(RealHost {
+            settings: self,
+            factory: Box::new(factory),
+        })
     }
 
     /// Returns a runtime without an engine.
@@ -400,7 +396,7 @@ impl<M: RawStateMachine> Builder<M> {
             healing: self.healing.clone(),
             chunk_bytes: self.chunk_bytes(message_bytes_max),
             stopping: self.stopping.clone(),
-            foreign_peers: self.foreign_peers.clone(),
+            bootstrap: self.plan_bootstrap(),
         };
         let observer = Observer::new(self.id, self.listener.clone());
         Arc::new(Runtime::new(self.id, self.timing, observer, settings))
@@ -410,17 +406,21 @@ impl<M: RawStateMachine> Builder<M> {
     fn start_engine(
         &mut self,
         runtime: &Arc<Runtime<M>>,
-        machine: M,
-        opened: healing::OpenedStorage,
+        opened: Opened<M>,
     ) -> Result<RaftThread<M>, StartError> {
         let record = self.record_writer();
         let markers = self
             .has_data_dir()
             .then(|| SkipMarkers::new(&self.chosen_data_dir()));
-        let (opening, bootstrap, member_file) = opened;
-        let identity = opening.identity().clone();
-        let is_recovered = bootstrap.cluster != identity.cluster;
-        if is_recovered && bootstrap.initial_members != identity.initial_members {
+        let Opened {
+            machine,
+            replica,
+            config,
+            member_file,
+            is_recovered,
+        } = opened;
+        let identity = replica.identity().clone();
+        if is_recovered && self.members != identity.initial_members {
             let (id, cluster) = (self.id, identity.cluster);
             tracing::warn!(
                 "replica {id} belongs to cluster {cluster:016x}, which was recovered or restored; \
@@ -432,17 +432,12 @@ impl<M: RawStateMachine> Builder<M> {
             None => self.bind_tcp(&identity, is_recovered)?,
         };
         let is_durable = M::Kind::durable(&machine).is_some();
-        let config = self.config(&identity, is_durable, cluster.max_message_bytes());
+        let config = self.configure(config, is_durable, cluster.max_message_bytes());
         self.engine.random = crate::random::random() as u32;
-        let parts = opening.begin(machine, config, self.engine, self.applier, clock::now())?;
+        let parts = replica.begin(machine, config, self.engine, self.applier, clock::now())?;
 
-        let discovery = self.discovery(member_file.as_ref());
-        let member_file = self.healing.clone().map(|healing| {
-            (
-                MemberFileWriter::new(healing, identity.clone(), member_file),
-                discovery,
-            )
-        });
+        let peers = self.peers_through(self.dialer().without_reuse());
+        let member_file = member_file.map(|writer| (writer, peers));
         let aux_writers = AuxWriters {
             record,
             markers,
@@ -464,25 +459,17 @@ impl<M: RawStateMachine> Builder<M> {
         chunk_bytes.min(message_bytes_max / 2)
     }
 
-    fn config(
+    /// Adds the timeouts, the limits and a seed.
+    fn configure(
         &mut self,
-        identity: &Identity,
+        mut config: Config,
         is_durable: bool,
         message_bytes_max: usize,
     ) -> Config {
-        let mut config = Config::new(identity);
         config.timing = self.timing;
         self.options
             .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
         config.seed = random();
-        config.token_hash = self.token_hash();
-        config.is_restored =
-            identity.cluster != cluster_id(&self.bootstrap.token, &identity.initial_members);
-        config.requests_readmission = self.healing_options.enabled;
-        if let Some(wait) = self.bootstrap_wait(identity) {
-            config.bootstrap_wait = wait;
-        }
-        config.witness = M::Kind::IS_WITNESS;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
         if let Some(adjust) = &self.adjust {
             adjust(&mut config);
@@ -502,12 +489,6 @@ impl<M: RawStateMachine> Builder<M> {
         None
     }
 
-    /// Returns the hash of the token, unless the replica joins without one.
-    fn token_hash(&self) -> Option<u64> {
-        let token = &self.bootstrap.token;
-        (!self.joins || !token.is_empty()).then(|| token_hash(token))
-    }
-
     fn has_data_dir(&self) -> bool {
         !self.has_custom_storage || self.data_dir.is_some()
     }
@@ -515,18 +496,6 @@ impl<M: RawStateMachine> Builder<M> {
     fn chosen_data_dir(&self) -> PathBuf {
         let dir = self.data_dir.clone();
         dir.unwrap_or_else(|| format!("little-raft-{}", self.id).into())
-    }
-
-    fn take_storage(&mut self) -> Result<Box<dyn Storage>, StartError> {
-        if let Some(storage) = self.storage.take() {
-            return Ok(storage);
-        }
-        let dir = self.chosen_data_dir();
-        let default = M::Kind::IS_WITNESS.then_some(WITNESS_SEGMENT_BYTES);
-        Ok(Box::new(match self.options.segment_bytes.or(default) {
-            Some(bytes) => crate::builtin::WalStorage::with_segments(dir, bytes),
-            None => crate::builtin::WalStorage::new(dir),
-        }))
     }
 }
 

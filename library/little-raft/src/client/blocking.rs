@@ -20,7 +20,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 
 /// The untyped, blocking core of a client. It can be shared between threads.
 pub(crate) struct BlockingClient {
-    pub(super) router: Router,
+    pub(crate) router: Router,
     session: ClientSession,
 }
 
@@ -101,12 +101,12 @@ impl BlockingClient {
 }
 
 /// Returns the deadline for a timeout, which may be `Duration::MAX`.
-pub(super) fn after(timeout: Duration) -> Instant {
+pub(crate) fn after(timeout: Duration) -> Instant {
     const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
     Instant::now() + timeout.min(YEAR)
 }
 
-pub(super) fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
+pub(crate) fn read<T: Codec>(reply: Bytes) -> Result<T, ClientError> {
     T::from_bytes(reply).map_err(|error| ClientError::Unknown(error.to_string()))
 }
 

@@ -3,12 +3,10 @@
 
 #[cfg(feature = "internals")]
 mod admin;
-mod blocking;
-mod healing;
-pub(crate) mod joining;
+pub(crate) mod blocking;
 mod members;
 pub(crate) mod request;
-mod router;
+pub(crate) mod router;
 mod session;
 
 use std::fmt;

@@ -31,7 +31,7 @@ pub(crate) enum Request {
     Change { changes: Vec<Change>, version: u64 },
     /// Demotes a member to learner, so that the member can discard its corrupt data.
     Demote(Demotion),
-    /// Returns a [`PeerReply`](little_raft_engine::startup_decision::PeerReply).
+    /// Returns a [`PeerReply`].
     PeerInfo,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
     /// request starts a new download of a snapshot that covers that index.
@@ -50,9 +50,33 @@ pub(crate) enum Request {
 
 impl Request {
     /// Encodes the request with its timeout, and with the only instance that may execute it.
-    pub(super) fn encode_with(&self, timeout: Duration, instance: Option<InstanceId>) -> Bytes {
+    pub(crate) fn encode_with(&self, timeout: Duration, instance: Option<InstanceId>) -> Bytes {
         (timeout, instance, self.clone()).to_bytes()
     }
+}
+
+/// A running replica's description of itself and its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerReply {
+    /// The cluster id.
+    pub cluster: u64,
+    /// The committed instance id.
+    pub instance: Option<InstanceId>,
+    /// The token hash of the peer's cluster, or else of its settings. It is `None` if the peer
+    /// is joining without a token.
+    pub token_hash: Option<u64>,
+    /// Whether the peer has a leader.
+    pub has_leader: bool,
+    /// The members.
+    pub members: Vec<Member>,
+    /// The version of the peer's state machine.
+    pub version: String,
+    /// The index of the last entry that the peer has applied.
+    pub applied: u64,
+}
+
+codec_struct! {
+    PeerReply { cluster, instance, token_hash, members, version, has_leader, applied }
 }
 
 /// A replica that requests to be added.
@@ -150,7 +174,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// Returns whether another attempt may succeed.
-    pub(super) fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self, Self::Transient(_) | Self::Unknown(_))
     }
 }

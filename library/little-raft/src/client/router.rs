@@ -23,7 +23,7 @@ const PROBE: Duration = Duration::from_secs(1);
 
 /// A router that sends all requests to the same replica until a request fails, and then switches to
 /// the next reachable replica.
-pub(super) struct Router {
+pub(crate) struct Router {
     cluster: Arc<dyn Cluster>,
     /// The addresses that the user supplied, which are never removed.
     seeds: Vec<String>,
@@ -58,7 +58,7 @@ impl Router {
     }
 
     /// Makes one attempt at a request.
-    pub(super) fn call(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
+    pub(crate) fn call(&self, request: &Request, end: Instant) -> Result<Bytes, Failure> {
         let left = end.saturating_duration_since(Instant::now());
         let time = left.clamp(Duration::from_millis(1), ATTEMPT);
         let current = self.lock().current.clone();
@@ -161,7 +161,7 @@ impl Router {
     }
 
     /// Uses the replica at `address` from now on, and adopts its list of the members' addresses.
-    pub(super) fn select(&self, address: &str, members: Vec<String>) {
+    pub(crate) fn select(&self, address: &str, members: Vec<String>) {
         let State { known, current, .. } = &mut *self.lock();
         *current = Some(address.to_owned());
         known.retain(|candidate| members.contains(candidate) || self.seeds.contains(candidate));
@@ -185,7 +185,7 @@ impl fmt::Debug for Router {
 
 /// Sends an encoded request, and decodes the response. The outer error means that no running
 /// replica responded. Its error kinds are the same as for [`Cluster::request`].
-pub(super) fn exchange(
+pub(crate) fn exchange(
     cluster: &dyn Cluster,
     address: &str,
     request: Bytes,

@@ -13,8 +13,8 @@ use little_raft_engine::{FileWork, FileWorker, RecordingChunk, Scrubber};
 
 use super::stop::lock;
 use super::{RecordWriter, Runtime, member_file, scrub};
-use crate::heal::{Discovery, MemberFileWriter};
 use crate::pool::{Job, Pool};
+use crate::repair::{MemberFileWriter, RemotePeers};
 
 /// The resolution of the timers, in nanoseconds.
 const TICK: u64 = 100_000_000;
@@ -32,7 +32,7 @@ pub(super) struct Background<M: RawStateMachine> {
     scrub: Worker<M, Scrubber>,
     /// The flight recorder's writer, and whether it has failed before.
     recorder: Option<Worker<M, (RecordWriter, bool)>>,
-    member_file: Option<Worker<M, (MemberFileWriter, Discovery)>>,
+    member_file: Option<Worker<M, (MemberFileWriter, RemotePeers)>>,
     /// Whether the membership has changed since the last update of the member file was started.
     has_new_members: bool,
     last_chunk: Option<Instant>,
@@ -45,7 +45,7 @@ impl<M: RawStateMachine> Background<M> {
         files: FileWorker,
         scrubber: Scrubber,
         recorder: Option<RecordWriter>,
-        member_file: Option<(MemberFileWriter, Discovery)>,
+        member_file: Option<(MemberFileWriter, RemotePeers)>,
     ) -> Self {
         let mut member_file =
             member_file.map(|it| Worker::new(runtime, Pool::serial("raft-member-file"), it));
@@ -166,10 +166,8 @@ impl<M: RawStateMachine> Background<M> {
             .needs_cluster_check
             .swap(false, Ordering::Acquire);
         if is_requested || (idle >= PROBE_INTERVAL && self.runtime.status.get().last == 0) {
-            worker.push(|runtime, (writer, discovery)| {
-                if let Some(reason) = member_file::check_cluster(runtime, writer, discovery) {
-                    runtime.fail(reason);
-                }
+            worker.push(|runtime, (writer, peers)| {
+                member_file::check_cluster(runtime, writer, peers)
             });
         }
     }

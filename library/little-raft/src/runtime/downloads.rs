@@ -1,4 +1,4 @@
-//! Serves snapshot chunks to a stopped member that has lost its state (`heal/fetch.rs`). Any
+//! Serves snapshot chunks to a stopped member that has lost its state (`repair/fetch.rs`). Any
 //! replica except a witness can serve them.
 
 use std::collections::BTreeMap;

@@ -6,10 +6,10 @@ use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
 
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::startup_decision::{Directory, is_in_wrong_cluster, original_of};
 
 use super::Runtime;
-use crate::heal::{Discovery, MemberFileWriter, RemotePeers, unix_time};
+use crate::bootstrap::{ClusterCheck, OwnView};
+use crate::repair::{MemberFileWriter, RemotePeers, unix_time};
 
 pub(super) fn update<M: RawStateMachine>(runtime: &Runtime<M>, writer: &mut MemberFileWriter) {
     let status = runtime.status.get();
@@ -22,26 +22,24 @@ pub(super) fn update<M: RawStateMachine>(runtime: &Runtime<M>, writer: &mut Memb
     runtime.status.set_repair(writer.last_repair());
 }
 
-/// Returns the reason to stop, if an empty replica belongs to another cluster. Evidence of a
-/// duplicate cluster goes to the Raft core instead, which also stops the other members.
 pub(super) fn check_cluster<M: RawStateMachine>(
     runtime: &Runtime<M>,
     writer: &MemberFileWriter,
-    discovery: &Discovery,
-) -> Option<StopReason> {
-    let status = runtime.status.get();
-    if status.instance.is_some() && !writer.identity.initial_members.is_empty() {
-        let (own, peers) = (status.membership(), discovery.probe_foreign_peers());
-        let peer = original_of(&own, &writer.identity, &discovery.settings, &peers)?;
-        runtime
+    peers: &RemotePeers,
+) {
+    let view = || {
+        let status = runtime.status.get();
+        OwnView {
+            members: status.membership(),
+            is_unused: status.last == 0 && status.leader.is_none(),
+        }
+    };
+    let bootstrap = &runtime.settings.bootstrap;
+    match bootstrap.check_cluster(writer, view, |to| peers.probe(to, RemotePeers::SLOW_PROBE)) {
+        ClusterCheck::Passed => {}
+        ClusterCheck::WrongCluster => runtime.fail(StopReason::WrongCluster),
+        ClusterCheck::Duplicate(peer) => runtime
             .inbox
-            .push(EngineInput::Raft(Input::FoundOriginal(peer)));
-        return None;
+            .push(EngineInput::Raft(Input::FoundOriginal(peer))),
     }
-    let peers = (status.last == 0).then(|| discovery.probe(RemotePeers::SLOW_PROBE))?;
-    let status = runtime.status.get();
-    let facts = discovery.facts(Directory::Empty, writer.file.as_ref(), &peers);
-    let is_unused = status.last == 0 && status.leader.is_none();
-    (is_unused && is_in_wrong_cluster(&facts, status.cluster_id))
-        .then_some(StopReason::WrongCluster)
 }

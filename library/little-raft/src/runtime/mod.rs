@@ -24,7 +24,6 @@
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod background;
-mod batching;
 mod downloads;
 mod member_file;
 mod pause;
@@ -33,7 +32,6 @@ mod raft_thread;
 mod read_snapshot;
 mod reject;
 mod scrub;
-pub(crate) mod staging;
 mod stop;
 mod workers;
 
@@ -50,15 +48,17 @@ use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 pub(crate) use self::raft_thread::RaftThread;
 use self::reject::reject;
+use self::stop::lock;
 pub(crate) use self::stop::panicked;
-use self::stop::{Shutdown, lock};
+use crate::bootstrap::Bootstrap;
 use crate::cancel::Cancellation;
 use crate::clock;
-use crate::heal::{Discovery, ForeignPeers, Healing, MemberFileWriter};
+use crate::latch::Latch;
+use crate::repair::{Healing, MemberFileWriter, RemotePeers};
 use crate::shared_status::SharedStatus;
 use crate::skip::SkipMarkers;
 use crate::transport::{Cluster, Deliver};
-use little_raft_engine::error::{self, ReadError, StartError, StorageError};
+use little_raft_engine::error::{self, ReadError, StartError, StopReason, StorageError};
 use little_raft_engine::event::{Event, Observer};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
@@ -74,7 +74,7 @@ pub(crate) struct RuntimeSettings {
     pub(crate) chunk_bytes: usize,
     /// Set when a stop is requested.
     pub(crate) stopping: Cancellation,
-    pub(crate) foreign_peers: ForeignPeers,
+    pub(crate) bootstrap: Bootstrap,
 }
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
@@ -84,7 +84,7 @@ pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> +
 pub(crate) struct AuxWriters {
     pub(crate) record: Option<RecordWriter>,
     pub(crate) markers: Option<SkipMarkers>,
-    pub(crate) member_file: Option<(MemberFileWriter, Discovery)>,
+    pub(crate) member_file: Option<(MemberFileWriter, RemotePeers)>,
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
@@ -124,11 +124,15 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     workers: Mutex<Vec<JoinHandle<()>>>,
     /// Set when the engine has ended.
     cancellation: Cancellation,
-    end: Shutdown,
+    pub(crate) started: Latch<StartError>,
+    /// Set when all threads have exited, and the storage and the transport are released.
+    stopped: Latch<StopReason>,
+    /// The time at which a requested stop no longer waits for a leadership transfer.
+    stop_by: OnceLock<u64>,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Returns a runtime without an engine, whose queues are closed.
+    /// Returns a runtime that queues requests for its first engine.
     pub(crate) fn new(
         id: ReplicaId,
         timing: Timing,
@@ -149,7 +153,9 @@ impl<M: RawStateMachine> Runtime<M> {
             request_handler: OnceLock::new(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
-            end: Shutdown::default(),
+            started: Latch::new(),
+            stopped: Latch::new(),
+            stop_by: OnceLock::new(),
         }
     }
 
@@ -177,7 +183,7 @@ impl<M: RawStateMachine> Runtime<M> {
         scrubber.observer = Some(self.observer.clone());
         applier.observer = Some(self.observer.clone());
         files.observer = Some(self.observer.clone());
-        files.snapshots = staging::staged(snapshots.clone(), applier.machine());
+        files.snapshots = crate::staging::staged(snapshots.clone(), applier.machine());
         if record.is_some() {
             engine.record(clock::now());
         }
@@ -192,18 +198,14 @@ impl<M: RawStateMachine> Runtime<M> {
             self.spawn("raft-log", move |runtime| {
                 workers::write_log(runtime, log, &acknowledgments)
             })
-            .map_err(StartError::Thread)?;
+            .map_err(|error| StartError::Thread(error.into()))?;
             self.spawn("raft-apply", move |runtime| {
                 workers::apply(runtime, applier, &snapshots, markers.as_ref())
             })
-            .map_err(StartError::Thread)?;
+            .map_err(|error| StartError::Thread(error.into()))?;
             Ok(cluster)
         });
-        let cluster = started.inspect_err(|_| {
-            self.inbox.close();
-            self.reject_inputs([]);
-            self.end_workers();
-        })?;
+        let cluster = started.inspect_err(|_| self.end_workers())?;
         let background = Background::new(self, files, scrubber, record, member_file);
         Ok(RaftThread::new(self.clone(), engine, cluster, background))
     }
@@ -334,14 +336,15 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn foreign_peer(&self, address: &str) {
-        self.settings.foreign_peers.add(address.into());
+        self.settings.bootstrap.foreign_peers.add(address.into());
         self.needs_cluster_check.store(true, Ordering::Release);
     }
 
     fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.request_handler
-            .get()
-            .filter(|_| self.status.is_running())?(request)
+        if !self.status.is_running() {
+            return None;
+        }
+        self.request_handler.get()?(request)
     }
 
     fn emit(&self, event: &Event) {

@@ -38,7 +38,6 @@ struct State<T> {
 }
 
 impl<T> Queue<T> {
-    /// Returns a closed queue.
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             state: Mutex::new(State {
@@ -46,7 +45,7 @@ impl<T> Queue<T> {
                 count: 0,
                 bytes: 0,
                 wakes_for: None,
-                is_closed: true,
+                is_closed: false,
             }),
             filled: Condvar::new(),
             limits,
@@ -111,9 +110,11 @@ impl<T> Queue<T> {
         (!state.is_closed).then(|| state.take())
     }
 
-    /// Opens the queue, and drops any items that its previous consumer has left.
+    /// Reopens a closed queue, and drops any items that its previous consumer has left.
     pub(super) fn open(&self) {
-        drop(self.drain());
+        if self.lock().is_closed {
+            drop(self.drain());
+        }
         self.lock().is_closed = false;
     }
 
@@ -163,12 +164,10 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn queue() -> Queue<u8> {
-        let queue = Queue::new(Limits {
+        Queue::new(Limits {
             count_max: 2,
             bytes_max: 10,
-        });
-        queue.open();
-        queue
+        })
     }
 
     #[test]

@@ -4,15 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{InstanceId, Now};
+use little_raft_core::InstanceId;
 
 use super::background::Background;
-use super::batching::{self, Batch};
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, PauseDetector, step_all};
+use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Scheduler};
 
 /// The state of the Raft thread while an engine is running.
 pub(crate) struct RaftThread<M: RawStateMachine> {
@@ -24,8 +23,7 @@ pub(crate) struct RaftThread<M: RawStateMachine> {
     members_version: u64,
     /// The instance id that was last passed to the member file.
     instance: Option<InstanceId>,
-    pause_detector: PauseDetector,
-    batch: Batch<EngineInput<M>>,
+    scheduler: Scheduler<M>,
 }
 
 impl<M: RawStateMachine> RaftThread<M> {
@@ -42,8 +40,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             background,
             members_version: 0,
             instance: None,
-            pause_detector: PauseDetector::default(),
-            batch: Batch::new(),
+            scheduler: Scheduler::default(),
         }
     }
 
@@ -55,7 +52,7 @@ impl<M: RawStateMachine> RaftThread<M> {
         // Complete the pending requests first, because a worker may still be writing a large
         // snapshot. Each step has its own guard, because user code may panic when it is dropped.
         runtime.guard(|| {
-            runtime.reject_inputs(self.batch.take(clock::monotonic()));
+            runtime.reject_inputs(self.scheduler.drain());
             let completions = if runtime.status.is_repairing() {
                 self.engine.stop_for_repair()
             } else {
@@ -75,7 +72,7 @@ impl<M: RawStateMachine> RaftThread<M> {
     fn run_algorithm(&mut self) -> Result<(), StopReason> {
         while let Some(inputs) = self.wait_for_inputs() {
             let now = clock::now();
-            self.step(now, inputs);
+            self.scheduler.step(&mut self.engine, now, inputs);
             let outputs = self.engine.take_outputs(now);
             self.dispatch(outputs)?;
             self.background.poll(now.monotonic);
@@ -89,55 +86,21 @@ impl<M: RawStateMachine> RaftThread<M> {
     /// Waits for inputs or for the next deadline. Returns `None` once the replica is stopping.
     fn wait_for_inputs(&self) -> Option<VecDeque<EngineInput<M>>> {
         let (inbox, now) = (&self.runtime.inbox, clock::monotonic());
-        match self.batch_deadline(now) {
-            Some(deadline) => {
-                let timeout = self.time_left().min(Duration::from_nanos(deadline - now));
-                inbox.take_when(timeout, |input| !batching::may_wait(input))
-            }
-            None if self.batch.is_empty() => inbox.take(self.time_left()),
-            None => inbox.take(Duration::ZERO),
+        let batch = self.scheduler.batch_deadline(&self.engine, now);
+        let deadlines = [
+            batch,
+            self.scheduler.deadline(&self.engine),
+            self.runtime.stop_by(),
+        ];
+        let deadline = deadlines
+            .into_iter()
+            .flatten()
+            .fold(self.background.deadline(), u64::min);
+        let timeout = Duration::from_nanos(deadline.saturating_sub(now));
+        match batch {
+            Some(_) => inbox.take_when(timeout, Scheduler::is_urgent),
+            None => inbox.take(timeout),
         }
-    }
-
-    /// Passes the inputs to the engine, except for proposals that wait for the next batch, and then
-    /// fires the due timers.
-    fn step(&mut self, now: Now, inputs: VecDeque<EngineInput<M>>) {
-        for input in inputs {
-            if batching::may_wait(&input) {
-                self.batch.push(input);
-                continue;
-            }
-            if !batching::may_overtake(&input) {
-                for proposal in self.batch.take(now.monotonic) {
-                    self.engine.step(now, proposal);
-                }
-            }
-            self.engine.step(now, input);
-        }
-        let raft = self.engine.raft();
-        if raft.durable() >= raft.last().index {
-            self.batch.synced(now.monotonic);
-        }
-        let is_due = self.batch_deadline(now.monotonic).is_none();
-        let due = is_due.then(|| self.batch.take(now.monotonic));
-        let proposals = due.into_iter().flatten();
-        step_all(&mut self.engine, &mut self.pause_detector, now, proposals);
-    }
-
-    /// Returns the time until which new proposals wait, or `None` if they do not wait.
-    fn batch_deadline(&self, now: u64) -> Option<u64> {
-        let deadline = self.batch.open_until(now);
-        deadline.filter(|_| batching::is_replicating(self.engine.raft()))
-    }
-
-    fn time_left(&self) -> Duration {
-        let wake_at = self
-            .engine
-            .deadline()
-            .map(|at| at.max(self.pause_detector.deferred_until));
-        let deadlines = wake_at.into_iter().chain(self.runtime.stop_by());
-        let deadline = deadlines.fold(self.background.deadline(), u64::min);
-        Duration::from_nanos(deadline.saturating_sub(clock::monotonic()))
     }
 
     /// Dispatches each output to the responsible thread, without blocking.

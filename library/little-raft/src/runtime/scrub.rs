@@ -5,8 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use super::Runtime;
-use crate::heal::Healing;
 use crate::platform::drop_from_page_cache;
+use crate::repair::Healing;
 
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Scrubber};

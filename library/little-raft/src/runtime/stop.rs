@@ -8,7 +8,6 @@
 use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::OnceLock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
@@ -19,11 +18,11 @@ use super::Runtime;
 use super::queue::Rejected;
 use super::reject::reject;
 use crate::clock;
-use crate::heal::Corruption;
+use crate::repair::Corruption;
 use little_raft_engine::EngineInput;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
-use little_raft_engine::pending::{self, Pending, Responder};
+use little_raft_engine::pending::{self, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
 /// The maximum time that a stopping leader waits for a leadership transfer. The wait is limited
@@ -32,24 +31,6 @@ const TRANSFER_MAX: Duration = Duration::from_millis(500);
 /// The polling interval during a leadership transfer.
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The shutdown state of a runtime.
-pub(super) struct Shutdown {
-    /// The callers that are waiting for the shutdown, or `None` once all threads have exited.
-    waiting: Mutex<Option<Vec<Responder<(), StopReason>>>>,
-    /// The deadline at which the replica stops even if it is still the leader, or `None` if no
-    /// stop has been requested.
-    stop_by: OnceLock<u64>,
-}
-
-impl Default for Shutdown {
-    fn default() -> Self {
-        Self {
-            waiting: Mutex::new(Some(Vec::new())),
-            stop_by: OnceLock::new(),
-        }
-    }
-}
-
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts a graceful shutdown or interrupts the repair. Resolves once all resources are
     /// released.
@@ -57,21 +38,13 @@ impl<M: RawStateMachine> Runtime<M> {
         self.settings.stopping.cancel();
         let election = self.status.get().timing.election;
         let stop_by = clock::monotonic() + election.min(TRANSFER_MAX).as_nanos() as u64;
-        if self.end.stop_by.set(stop_by).is_ok() {
+        if self.stop_by.set(stop_by).is_ok() {
             // Transfer leadership first, so that the followers do not have to wait for an election
             // timeout.
             let input = Input::TransferLeadership(None);
             self.inbox.push(EngineInput::Raft(input));
         }
-        let (answer, pending) = Responder::new();
-        let mut waiting = lock(&self.end.waiting);
-        if let Some(waiting) = &mut *waiting {
-            waiting.push(answer);
-        } else {
-            drop(waiting);
-            answer.send(self.stop_result());
-        }
-        pending
+        self.stopped.wait()
     }
 
     /// Transfers leadership before the replica stops because of a failure outside the Raft
@@ -90,7 +63,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Returns the shutdown deadline, or `None` if no stop has been requested.
     pub(super) fn stop_by(&self) -> Option<u64> {
-        self.end.stop_by.get().copied()
+        self.stop_by.get().copied()
     }
 
     /// Returns `true` if a stop has been requested and the replica no longer needs to wait for a
@@ -101,18 +74,24 @@ impl<M: RawStateMachine> Runtime<M> {
         })
     }
 
-    /// Notifies the waiters that all threads have exited, and that the storage and the transport
-    /// are released.
-    pub(crate) fn notify_stopped(&self) {
-        let waiting = lock(&self.end.waiting).take();
-        for answer in waiting.into_iter().flatten() {
-            answer.send(self.stop_result());
+    /// Completes the shutdown, once the storage and the transport are released.
+    pub(crate) fn finish(&self, reason: StopReason) {
+        if self.status.stopped(reason.clone()) {
+            self.observer.emit(&Event::Stopped(reason));
         }
+        self.reject_queued();
+        let failure = self.status.stop_reason().filter(StopReason::is_failure);
+        self.stopped.set(failure.map_or(Ok(()), Err));
     }
 
-    fn stop_result(&self) -> Result<(), StopReason> {
-        let failure = self.status.stop_reason().filter(StopReason::is_failure);
-        failure.map_or(Ok(()), Err)
+    /// Rejects the requests that are waiting for an engine that has not started.
+    pub(crate) fn reject_queued(&self) {
+        self.guard(|| {
+            self.inbox.close();
+            self.reject_inputs([]);
+            self.end_workers();
+            Ok(())
+        });
     }
 
     /// Ends the engine, without waiting for it. A repair follows if the reason is corruption. Only
@@ -124,13 +103,6 @@ impl<M: RawStateMachine> Runtime<M> {
         let is_first = self.status.engine_ended(reason.clone(), repair);
         self.inbox.close();
         if is_first && is_final {
-            self.observer.emit(&Event::Stopped(reason));
-        }
-    }
-
-    /// Marks a replica without an engine as stopped, unless it already is.
-    pub(crate) fn stop_permanently(&self, reason: StopReason) {
-        if self.status.stopped(reason.clone()) {
             self.observer.emit(&Event::Stopped(reason));
         }
     }

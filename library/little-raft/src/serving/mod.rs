@@ -6,9 +6,9 @@ use little_raft_engine::raw::Kind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::client::request::PeerReply;
 use bytes::Bytes;
 use little_raft_core::{Change, ChangeError, Codec, Membership, ReplicaId, Role};
-use little_raft_engine::startup_decision::PeerReply;
 
 use crate::client::request::{Demotion, Failure, Report, Request};
 use crate::members::MemberChange;

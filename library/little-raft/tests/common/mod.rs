@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::config::Timing;
+use little_raft::error::StartError;
 use little_raft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use little_raft::request::Committed;
 use little_raft::status::State;
@@ -215,6 +216,7 @@ impl TestCluster {
     ) {
         let replica = adjust(self.builder(id))
             .start(prepared(machine))
+            .and_then(await_start)
             .expect("replica should start");
         self.replicas[id as usize - 1] = Some(replica);
     }
@@ -271,6 +273,11 @@ pub fn outcome<T, E>(pending: little_raft::Pending<T, E>) -> Result<T, E> {
         Ok(outcome) => outcome,
         Err(_) => panic!("timed out waiting for an operation"),
     }
+}
+
+/// Waits until the replica has opened its storage. Panics after `TIMEOUT`.
+pub fn await_start<M: RawStateMachine>(replica: Replica<M>) -> Result<Replica<M>, StartError> {
+    outcome(replica.started()).map(|()| replica)
 }
 
 /// Waits for the response of an applied command. Panics after `TIMEOUT`.

@@ -77,6 +77,7 @@ impl TestCluster {
         };
         adjust(builder)
             .start_any(super::prepared(machine))
+            .and_then(super::await_start)
             .expect("replica should start")
     }
 

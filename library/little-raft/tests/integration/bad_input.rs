@@ -7,7 +7,9 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, TIMEOUT, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
 use little_raft::request::{Once, ProposeOptions};
@@ -32,7 +34,10 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         builder.timing(timing())
     };
     let error = |builder: Builder<Journal>| {
-        let started = builder.start(Journal::default).map(drop);
+        let started = builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .map(drop);
         started.expect_err("the attempt should fail").to_string()
     };
     let join = |id: u64, at: &str| {
@@ -44,6 +49,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         let initial_member = builder(id, &dir).members(initial_members.clone());
         initial_member
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     });
     until("all members are bound to their directories", || {
@@ -207,7 +213,10 @@ fn with_other_members() -> String {
     let (dir, members) = (Dir::new("other-members"), members(2));
     let start = |members: &[(u64, String)]| {
         let replica = Replica::builder(1).members(members.to_vec());
-        replica.data_dir(&dir.0).start(Journal::default)
+        replica
+            .data_dir(&dir.0)
+            .start(Journal::default)
+            .and_then(await_start)
     };
     stop([start(&members[..1]).expect("replica should start")]);
     let started = start(&members).map(drop);
@@ -226,7 +235,10 @@ fn without_certificate() -> String {
     std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
     let replica = Replica::builder(1).members(members.clone());
     let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
-    let replica = replica.data_dir(dir.0.join("1")).start(Journal::default);
+    let replica = replica
+        .data_dir(dir.0.join("1"))
+        .start(Journal::default)
+        .and_then(await_start);
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
     let client = Client::<Journal>::new([members[0].1.as_str()]);

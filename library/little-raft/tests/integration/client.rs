@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, TIMEOUT, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::ClientError;
 use little_raft::{Builder, Client, Replica};
@@ -32,6 +34,7 @@ impl TestCluster {
             let replica = cluster.builder(id).members(cluster.members.clone());
             let replica = replica
                 .start(Journal::default)
+                .and_then(await_start)
                 .expect("replica should start");
             cluster.replicas.push(Some(replica));
         }
@@ -66,6 +69,7 @@ impl TestCluster {
         let replica = self.builder(id).members(self.members.clone());
         let replica = replica
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should restart");
         self.replicas[id as usize - 1] = Some(replica);
     }
@@ -164,7 +168,10 @@ fn client_changes_members_across_failover() {
         .builder(4)
         .members((cluster.members.iter().cloned()).chain([(4, new.clone())]))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let joined = joins.start(Journal::default).expect("replica should start");
+    let joined = joins
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
     let change = MemberChange::new().replace(lost, 4, &new).within(TIMEOUT);
     let changed = client.change_members(change);
     let leader = cluster.leader();
@@ -238,7 +245,7 @@ fn witness_redirects_clients() {
             .timing(timing())
     };
     let _full = [1, 2].map(|id| {
-        let replica = builder(id).start(Journal::default);
+        let replica = builder(id).start(Journal::default).and_then(await_start);
         replica.expect("replica should start")
     });
     let third = Replica::builder(3).data_dir(dir.0.join("3"));
@@ -246,7 +253,10 @@ fn witness_redirects_clients() {
         .members(members.clone())
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
         .timing(timing());
-    let _witness = third.start_witness().expect("replica should start");
+    let _witness = third
+        .start_witness()
+        .and_then(await_start)
+        .expect("replica should start");
     let client = Client::<Journal>::new([members[2].1.as_str()]);
     let counted =
         outcome(client.propose("x".into())).expect("a full replica should serve the proposal");

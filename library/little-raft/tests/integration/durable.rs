@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, short_timing, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, short_timing, stop, timing, until,
+};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::status::State;
@@ -20,6 +22,7 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     builder(id, members, dir)
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -59,6 +62,7 @@ fn restart_restores_snapshot_and_replays_log() {
         builder(1, &members, &dir.0)
             .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     };
     let replica = start();
@@ -105,6 +109,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         builder(1, &members, &dir.0)
             .options(|options| options.snapshot_entries = 20)
             .start(Journal::default)
+            .and_then(await_start)
     };
     let replica = start().expect("replica should start");
     let mut count = 0;
@@ -177,7 +182,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     let start = |cluster: &Dir, members: &[(u64, String)]| {
         let builder =
             builder(1, members, &cluster.0).options(|options| options.snapshot_entries = 20);
-        builder.start(Journal::default)
+        builder.start(Journal::default).and_then(await_start)
     };
     let (ours, theirs) = (members(1), members(1));
     let replica = start(&dirs[0], &ours).expect("replica should start");
@@ -224,6 +229,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let start = || {
         builder()
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     };
     let replica = start();
@@ -307,7 +313,11 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             "heartbeat 50ms with election timeout 60ms",
         ),
     ] {
-        let error = builder.start(Journal::default).expect_err(text).to_string();
+        let error = builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect_err(text)
+            .to_string();
         assert!(error.contains(text), "{error}");
     }
     assert!(!place.exists());
@@ -319,11 +329,15 @@ fn directory_or_port_in_use_is_reported() {
     let dir = Dir::new("refused");
     let members = members(1);
     let first = start(1, &members, &dir.0);
-    let again = builder(1, &members, &dir.0).start(Journal::default);
+    let again = builder(1, &members, &dir.0)
+        .start(Journal::default)
+        .and_then(await_start);
     let error = again.expect_err("directory should be locked").to_string();
     assert!(error.contains("in use by another"), "{error}");
     let elsewhere = Dir::new("elsewhere");
-    let again = builder(1, &members, &elsewhere.0).start(Journal::default);
+    let again = builder(1, &members, &elsewhere.0)
+        .start(Journal::default)
+        .and_then(await_start);
     let error = again.expect_err("port should be in use");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
     assert!(error.to_string().contains("in use"), "{error}");

@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
@@ -127,6 +129,7 @@ fn writes_report_latency_of_each_stage() {
         let builder = builder.observer(events.listener(*id));
         builder
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
@@ -180,6 +183,7 @@ fn panicking_observer_does_not_stop_replica() {
         });
         builder
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
@@ -202,7 +206,10 @@ fn join_reports_membership_and_snapshot_events() {
     let first = builder(1)
         .members([(1, "one")])
         .options(|options| options.snapshot_entries = 5);
-    let first = first.held_log_max(0).start(Journal::default);
+    let first = first
+        .held_log_max(0)
+        .start(Journal::default)
+        .and_then(await_start);
     let first = first.expect("replica should start");
     for _ in 0..20 {
         outcome(first.propose("a".into())).expect("proposal should succeed");
@@ -224,6 +231,7 @@ fn join_reports_membership_and_snapshot_events() {
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(first.status().cluster_id))
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start");
     let change = MemberChange::new().add(2, "two");
     outcome(first.change_members(change)).expect("replica should be added");
@@ -302,6 +310,7 @@ fn flight_recordings_merge_into_one_timeline() {
         let replica = replica.data_dir(data_dir(id)).timing(timing());
         replica
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     };
     let first_leader_after = |before: u64| {
@@ -343,6 +352,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
     let leader = builder(1)
         .members([hosts[0].clone()])
         .start(Journal::default)
+        .and_then(await_start)
         .unwrap();
     outcome(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
     events.await_from(1, "the failed dial", |event| {
@@ -352,6 +362,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .address(&hosts[1].1)
         .join([&hosts[0].1])
         .start(Journal::default)
+        .and_then(await_start)
         .unwrap();
     outcome(learner.read(|_| ())).unwrap();
     events.await_from(1, "the connection", |event| {

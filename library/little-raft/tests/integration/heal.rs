@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
@@ -78,7 +78,7 @@ impl TestCluster {
 
     fn try_to_start(&self, id: u64) -> Result<Replica<Journal>, StartError> {
         let builder = self.builder(id).members(self.members.clone());
-        builder.start(Journal::default)
+        builder.start(Journal::default).and_then(await_start)
     }
 
     fn start(&mut self, id: u64) {
@@ -374,6 +374,7 @@ fn wiped_sole_initial_member_does_not_bootstrap_again() {
         Some(
             builder
                 .start(Journal::default)
+                .and_then(await_start)
                 .expect("replica should join"),
         )
     };
@@ -426,7 +427,8 @@ fn last_copy_is_not_discarded_for_second_cluster() {
             .adjust(|config| config.bootstrap_wait = Duration::ZERO);
         let started = hasty
             .members(cluster.members.clone())
-            .start(Journal::default);
+            .start(Journal::default)
+            .and_then(await_start);
         cluster.replicas[id as usize - 1] = Some(started.expect("replica should start"));
     }
     for _ in 0..10 {
@@ -589,7 +591,7 @@ fn log_with_entries_lost_by_cluster_is_kept_without_state() {
             assert!(
                 matches!(
                     reason,
-                    StopReason::RestartFailed {
+                    StopReason::StartFailed {
                         is_corrupt: true,
                         ..
                     }
@@ -661,7 +663,10 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     for (number, fault) in faults.into_iter().enumerate() {
         let data = dir.0.join(number.to_string());
         let builder = Replica::builder(1).members(members(1)).timing(timing());
-        let replica = builder.data_dir(&data).start(Journal::default);
+        let replica = builder
+            .data_dir(&data)
+            .start(Journal::default)
+            .and_then(await_start);
         let replica = replica.expect("starts");
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
@@ -824,6 +829,7 @@ fn repair_finds_members_that_joined_while_the_replica_was_down() {
             .address(address);
         let replica = builder
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should join");
         outcome(replica.status_when(|it| it.is_voter)).expect("replica should be promoted");
         cluster.replicas.push(Some(replica));
@@ -839,6 +845,7 @@ fn repair_finds_members_that_joined_while_the_replica_was_down() {
     cluster.replicas[2] = Some(
         builder
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start"),
     );
     cluster.await_healthy(3);
@@ -869,4 +876,23 @@ fn waiting_member_stops_if_it_was_removed() {
         until("the stop", || cluster.at(3).status().stopped),
         StopReason::Removed
     );
+}
+
+#[test]
+fn failed_write_of_the_member_file_is_retried() {
+    let mut cluster = TestCluster::new("member-file-retry");
+    cluster.stop(3);
+    // A directory in its place makes the write fail.
+    let file = cluster.dir.0.join("3.member");
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    cluster.start(3);
+    cluster.propose(3, "after the restart");
+    until("a warning", || {
+        cluster
+            .has_reported("cannot write the member file")
+            .then_some(())
+    });
+    fs::remove_dir(&file).unwrap();
+    until("the member file", || file.is_file().then_some(()));
 }

@@ -6,7 +6,7 @@ use little_raft::request::ProposeOptions;
 use little_raft::storage::{HardState, Identity, MemoryStorage, Storage, Write};
 use little_raft::{Builder, Client, Replica};
 
-use crate::common::{Journal, TestCluster, members, outcome, stop, timing};
+use crate::common::{Journal, TestCluster, await_start, members, outcome, stop, timing};
 
 type Host = (u64, String);
 
@@ -21,6 +21,7 @@ fn bootstrap(host: &Host, token: &str) -> Replica<Journal> {
     let replica = builder(host.0, token)
         .members([host.clone()])
         .start(Journal::default)
+        .and_then(await_start)
         .unwrap();
     assert_eq!(count(&replica), 0);
     replica
@@ -31,6 +32,7 @@ fn join(host: &Host, at: &Host, token: &str) -> Result<Replica<Journal>, StartEr
         .address(&host.1)
         .join([&at.1])
         .start(Journal::default)
+        .and_then(await_start)
 }
 
 fn count(replica: &Replica<Journal>) -> usize {
@@ -133,7 +135,10 @@ fn rolled_back_replica_refuses_to_start() {
         .unwrap();
     drop(storage);
     assert!(matches!(
-        cluster.builder(1).start(Journal::default),
+        cluster
+            .builder(1)
+            .start(Journal::default)
+            .and_then(await_start),
         Err(StartError::RolledBack)
     ));
 }

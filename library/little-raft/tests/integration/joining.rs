@@ -1,6 +1,6 @@
 //! Replicas that join through one address or restart at a new address, over real sockets.
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::StartError;
 use little_raft::{Builder, Replica};
@@ -16,12 +16,13 @@ fn bootstrap(id: u64, initial_members: &Members, dir: &Dir) -> Replica<Journal> 
     let initial_member = builder(id, dir).members(initial_members.clone());
     initial_member
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
 fn join(id: u64, address: &str, at: &str, dir: &Dir) -> Result<Replica<Journal>, StartError> {
     let newcomer = builder(id, dir).join([at]).address(address);
-    newcomer.start(Journal::default)
+    newcomer.start(Journal::default).and_then(await_start)
 }
 
 fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
@@ -120,7 +121,10 @@ fn majority_restarts_at_new_addresses() {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default).expect("replica should start")
+        moved
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
     });
     until("the replicas reconnect", || {
         outcome(second.propose("y".into())).ok()
@@ -151,7 +155,10 @@ fn moved_member_finds_leader_that_joined_later() {
     let moved = builder(3, &dir)
         .members(initial_members.clone())
         .address(&new[1].1);
-    let third = moved.start(Journal::default).expect("replica should start");
+    let third = moved
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
     until("the moved replica reconnects", || {
         outcome(third.propose("y".into())).ok()
     });
@@ -173,7 +180,10 @@ fn two_replicas_swap_addresses() {
         let moved = builder(id, &dir)
             .members(initial_members.clone())
             .address(address);
-        moved.start(Journal::default).expect("replica should start")
+        moved
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
     });
     until("the replicas reconnect", || {
         outcome(first.propose("y".into())).ok()
@@ -181,5 +191,22 @@ fn two_replicas_swap_addresses() {
     until_recorded(
         &second,
         &swapped.map(|(id, address)| (id, address.as_str())),
+    );
+}
+
+#[test]
+fn start_reports_a_port_in_use_before_joining() {
+    let (dir, taken) = (
+        Dir::new("port-in-use"),
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let address = taken.local_addr().unwrap().to_string();
+    let started = builder(2, &dir)
+        .join(["127.0.0.1:1"])
+        .address(address)
+        .start(Journal::default);
+    assert!(
+        matches!(started, Err(StartError::Cluster(_))),
+        "{started:?}"
     );
 }

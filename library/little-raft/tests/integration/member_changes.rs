@@ -1,6 +1,6 @@
 //! Membership changes under failures. The reported outcome must always be accurate.
 
-use crate::common::{Dir, Journal, TestCluster, members, outcome, timing, until};
+use crate::common::{Dir, Journal, TestCluster, await_start, members, outcome, timing, until};
 use little_raft::cluster::{MemberChange, Membership, ReplicaId};
 use little_raft::error::{ChangeError, MembersError, StopReason};
 use little_raft::storage::{MemoryStorage, Storage};
@@ -26,6 +26,7 @@ fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
     let builder = builder.cluster(test_cluster.hub.link(id));
     builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -320,7 +321,10 @@ fn invalid_replacement_is_rejected_without_changes() {
 fn empty_change_zero_id_and_bad_address_are_rejected() {
     let dir = Dir::new("no-change");
     let builder = Replica::builder(1).members(members(1)).timing(timing());
-    let replica = builder.data_dir(&dir.0).start(Journal::default);
+    let replica = builder
+        .data_dir(&dir.0)
+        .start(Journal::default)
+        .and_then(await_start);
     let replica = replica.expect("replica should start");
     let version = until("the data directory is bound", || {
         let status = replica.status();

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, TestCluster, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TestCluster, await_start, members, outcome, stop, timing, until,
+};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{ProposeError, StopReason};
@@ -17,6 +19,7 @@ fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal>
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -27,6 +30,7 @@ fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -250,7 +254,10 @@ fn initial_member_moves_to_new_address() {
         .members(initial_members.clone())
         .listen(&there);
     let third = third.data_dir(dir.0.join("3")).timing(timing());
-    let third = third.start(Journal::default).expect("replica should start");
+    let third = third
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
     assert_eq!(commands(&third), ["x"]);
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
 use little_raft::internals::WalStorage;
@@ -190,6 +190,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
         joined.push(
             builder
                 .start(Journal::default)
+                .and_then(await_start)
                 .expect("replica should start"),
         );
         let address = everybody[id as usize - 1].1.clone();
@@ -212,6 +213,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let fourth = builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start");
     assert_eq!(commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
@@ -431,6 +433,7 @@ fn unrecoverable_directory_is_rejected_with_reason() {
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
     stop([builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")]);
     let said = rejection(&dir(&at, 2));
     assert!(said.contains("is not a member"), "{said}");

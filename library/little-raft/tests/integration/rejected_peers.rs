@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::{Builder, Replica};
 
@@ -14,7 +14,9 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 }
 
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let started = builder(id, members, dir).start(Journal::default);
+    let started = builder(id, members, dir)
+        .start(Journal::default)
+        .and_then(await_start);
     started.expect("replica should start")
 }
 
@@ -26,6 +28,7 @@ fn start_rejected(id: u64, members: &[(u64, String)], dir: &Path, text: &str) ->
     let replica = builder
         .healing(|healing| healing.enabled = false)
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start");
     let rejected = until("the replica is rejected", || replica.status().rejected);
     assert_ne!(rejected.by, replica.id(), "{rejected}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
 use little_raft::config::BootstrapOptions;
 use little_raft::error::{ReadError, StartError, StopReason};
@@ -80,7 +80,9 @@ impl Hosts {
 
 fn try_start(builder: Builder<Counter>, disk: &Disk) -> Result<Replica<Counter>, StartError> {
     let disk = disk.clone();
-    builder.start_any(move || Counter::open(&disk))
+    builder
+        .start_any(move || Counter::open(&disk))
+        .and_then(await_start)
 }
 
 fn start(builder: Builder<Counter>, disk: &Disk) -> Replica<Counter> {
@@ -216,7 +218,10 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     let full = |id| hosts.of_three(id).bootstrap(witnesses);
     let witness = Replica::builder(3).members(hosts.members.clone());
     let witness = witness.data_dir(hosts.log(3)).timing(timing());
-    let witness = witness.bootstrap(witnesses).start_witness();
+    let witness = witness
+        .bootstrap(witnesses)
+        .start_witness()
+        .and_then(await_start);
     let witness = witness.expect("witness should start");
     let disk = Disk::default();
     let replicas = [start(full(1), &disk), start(full(2), &Disk::default())];

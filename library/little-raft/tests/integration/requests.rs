@@ -5,7 +5,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::common::{Dir, Journal, TIMEOUT, Watchdog, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, stop, timing, until};
 use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
 use little_raft::error::{ClientError, StartError};
 use little_raft::raw::{Bytes, RawStateMachine};
@@ -98,6 +98,7 @@ fn first(hub: &MemoryCluster) -> Replica<Counter> {
     let builder = builder(1, hub).members([(1, "one")]);
     let replica = builder
         .start(Counter::default)
+        .and_then(await_start)
         .expect("replica should start");
     assert_eq!(outcome(replica.propose(Command::Add(1))), Ok(1));
     replica
@@ -118,13 +119,17 @@ fn replica_and_witness_join_over_a_custom_transport() {
     let witness = builder(2, &hub)
         .join(["one"])
         .address("two")
-        .start_witness();
+        .start_witness()
+        .and_then(await_start);
     let witness = witness.expect("replica should join");
     await_vote(&witness);
     // The third replica takes its own address from `members`. It sends its join request to a
     // witness, which must be able to handle the request.
     let third = builder(3, &hub).members([(3, "three")]).join(["two"]);
-    let third = third.start(Counter::default).expect("replica should join");
+    let third = third
+        .start(Counter::default)
+        .and_then(await_start)
+        .expect("replica should join");
     await_vote(&third);
     assert_eq!(outcome(third.read(|counter| counter.0)), Ok(1));
     let members = third.status().members;
@@ -141,13 +146,14 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
     let (sender, failures) = channel();
     let second = builder(2, &hub).cluster(reporting(hub.link(2), sender));
     let second = second.join(["dead", "one"]).address("two");
-    let joining = thread::spawn(|| second.start(Counter::default));
+    let joining = thread::spawn(|| second.start(Counter::default).and_then(await_start));
     for address in ["dead", "one", "dead", "one"] {
         assert_eq!(failures.recv_timeout(TIMEOUT).as_deref(), Ok(address));
     }
     let builder = builder(1, &hub).members([(1, "one")]);
     let _first = builder
         .start(Counter::default)
+        .and_then(await_start)
         .expect("replica should start");
     await_vote(
         &joining
@@ -164,6 +170,7 @@ fn join_fails_after_its_timeout() {
     let second = second.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::from_millis(50));
     let error = second
         .start(Counter::default)
+        .and_then(await_start)
         .expect_err("join should fail without members");
     let names_both = |text: &str| text.contains("dead: ") && text.contains("gone: ");
     assert!(
@@ -182,11 +189,13 @@ fn definite_rejection_ends_a_join() {
     };
     let error = second("one")
         .start(Counter::default)
+        .and_then(await_start)
         .expect_err("address should be in use");
     assert!(matches!(error, StartError::NotAccepted { .. }), "{error}");
     let unsupported = second("two").cluster(without_requests(hub.link(2)));
     let error = unsupported
         .start(Counter::default)
+        .and_then(await_start)
         .expect_err("join should fail without requests");
     assert!(matches!(error, StartError::Cluster(_)), "{error}");
 }
@@ -215,6 +224,7 @@ fn outdated_replica_is_rejected_before_it_is_added() {
     let outdated = builder(2, &hub).join(["one"]).address("two");
     let error = outdated
         .start(Counter::default)
+        .and_then(await_start)
         .expect_err("outdated replica should be rejected");
     assert!(
         matches!(
@@ -231,6 +241,7 @@ fn outdated_replica_is_rejected_before_it_is_added() {
     await_vote(
         &witness
             .start_witness()
+            .and_then(await_start)
             .expect("witness should need no version"),
     );
 }
@@ -243,6 +254,7 @@ fn waiting_replica_does_not_request_to_be_added() {
     let second = second.bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let second = second
         .start(Counter::default)
+        .and_then(await_start)
         .expect("replica should start");
     assert_eq!(second.status().cluster_id, first.status().cluster_id);
     let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
@@ -271,6 +283,7 @@ async fn client_does_not_block_an_executor() {
     let builder = builder(1, &hub).members([(1, "one")]);
     let _first = builder
         .start(Counter::default)
+        .and_then(await_start)
         .expect("replica should start");
     let mut totals = Vec::new();
     for proposal in proposals {
@@ -337,6 +350,7 @@ fn lost_state_is_fetched_over_a_custom_transport() {
         builder
             .cluster(hub.link(id))
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     };
     let [first, second, third] = [1, 2, 3].map(start);
@@ -475,4 +489,44 @@ fn client_retry_of_a_hash_map_is_recognized() {
         outcome(client.propose((0..99).map(|key| (key, key)).collect())),
         Ok(1)
     );
+}
+
+#[test]
+fn start_returns_while_the_transport_cannot_respond() {
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let _first = first(&hub);
+    // As on a single-threaded executor, requests make no progress until the caller continues.
+    let executor = std::sync::Arc::new(std::sync::Mutex::new(()));
+    let (shared, busy) = (executor.clone(), executor.lock().unwrap());
+    let link = intercept(hub.link(2), move |link, address, request, timeout| {
+        drop(shared.lock());
+        link.request(address, request, timeout)
+    });
+    let second = builder(2, &hub).cluster(link).join(["one"]).address("two");
+    let second = second.start(Counter::default).unwrap();
+    let (started, proposed) = (second.started(), second.propose(Command::Add(1)));
+    assert!(!started.is_ready());
+    drop(busy);
+    outcome(started).unwrap();
+    assert_eq!(outcome(proposed), Ok(2));
+}
+
+#[test]
+fn stop_interrupts_a_join_and_rejects_queued_requests() {
+    use little_raft::error::{ProposeError, ReadError};
+
+    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
+    let second = builder(2, &hub)
+        .join(["dead"])
+        .address("two")
+        .bootstrap(|it| it.join_timeout = Duration::MAX);
+    let second = second.start(Counter::default).unwrap();
+    let (proposed, read) = (second.propose(Command::Add(1)), second.read_stale(|_| ()));
+    assert_eq!(outcome(second.stop()), Ok(()));
+    assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
+    assert_eq!(outcome(read), Err(ReadError::Stopped));
+    assert!(matches!(
+        outcome(second.started()),
+        Err(StartError::Stopped(_))
+    ));
 }

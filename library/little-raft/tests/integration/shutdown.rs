@@ -93,6 +93,7 @@ fn failed_second_start_leaves_the_running_replica_connected() {
             .data_dir(dir.0.join(id.to_string()))
             .cluster(hub.link(id))
             .start(Journal::default)
+            .and_then(crate::common::await_start)
     };
     let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
     start(1).expect_err("directory should be locked");

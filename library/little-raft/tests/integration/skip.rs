@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, outcome, response, short_timing, stop, timing, until,
+    Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, response, short_timing, stop, timing,
+    until,
 };
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
@@ -54,6 +55,7 @@ impl TestCluster {
     fn start(&self, id: u64) -> Replica<Journal> {
         self.builder(id)
             .start(Journal::default)
+            .and_then(await_start)
             .expect("replica should start")
     }
 
@@ -162,7 +164,8 @@ fn skip_applies_to_lagging_new_and_restarted_replicas() {
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let four = four
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(one.status().cluster_id))
-        .start(Journal::default);
+        .start(Journal::default)
+        .and_then(await_start);
     let four = four.expect("replica should start");
     outcome(one.change_members(MemberChange::new().add(4, "place 4")))
         .expect("replica should be added");
@@ -223,7 +226,10 @@ fn minority_cannot_skip_applied_entry() {
             drop(tell.send(text.clone()));
         }
     });
-    let three = three.start(Journal::default).expect("replica should start");
+    let three = three
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
     let said = told
         .recv_timeout(TIMEOUT)
         .expect("replica should log a warning");

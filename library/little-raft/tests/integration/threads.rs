@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::common::{Journal, TestCluster, outcome, timing, until};
+use crate::common::{Journal, TestCluster, await_start, outcome, timing, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, StopReason, UnknownCause};
@@ -505,6 +505,7 @@ fn no_lock_is_held_while_sending() {
         .storage(MemoryStorage::new())
         .cluster(cluster)
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start");
     *shared.lock().expect("lock should not be poisoned") = Some(replica.clone());
     // The replica campaigns forever, because no other replica responds.
@@ -557,6 +558,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         .storage(MemoryStorage::new())
         .cluster(cluster)
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start");
     let parked = replica.propose("waits for a leader".into());
     // The replica sends a pre-vote request to replica 2. The test sends that request back as if it

@@ -4,7 +4,7 @@ use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Dir, Watchdog, outcome, stop, timing};
+use crate::common::{Dir, Watchdog, await_start, outcome, stop, timing};
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::error::{ProposeError, StartError, StopReason};
 use little_raft::raw::{
@@ -182,12 +182,14 @@ fn witness_does_not_block_the_upgrade() {
         .builder(3)
         .bootstrap(witness)
         .start_witness()
+        .and_then(await_start)
         .unwrap();
     let old = [1, 2].map(|id| {
         cluster
             .builder(id)
             .bootstrap(witness)
             .start(App::<0>::default)
+            .and_then(await_start)
             .unwrap()
     });
     assert_eq!(outcome(old[0].propose(0)), Ok(0));
@@ -197,6 +199,7 @@ fn witness_does_not_block_the_upgrade() {
             .builder(id)
             .bootstrap(witness)
             .start(App::<1>::default)
+            .and_then(await_start)
             .unwrap()
     });
     wait_for(&new[0], |status| status.cluster_version == 1);
@@ -231,7 +234,13 @@ fn old_binary_refuses_to_start_from_a_newer_log_or_snapshot() {
             outcome(replica.take_snapshot()).unwrap();
         }
         stop([replica]);
-        assert_too_old(cluster.builder(1).start(App::<1>::default), 2);
+        assert_too_old(
+            cluster
+                .builder(1)
+                .start(App::<1>::default)
+                .and_then(await_start),
+            2,
+        );
         assert_eq!(outcome(cluster.start::<App<2>>(1).propose(2)), Ok(2));
     }
 }
@@ -243,7 +252,10 @@ fn old_binary_stops_when_it_receives_a_newer_log_or_snapshot() {
         let new = [1, 2].map(|id| {
             let builder = cluster.builder(id).held_log_max(0);
             let builder = builder.options(|options| options.retained_entries = Some(0));
-            builder.start(App::<2>::default).unwrap()
+            builder
+                .start(App::<2>::default)
+                .and_then(await_start)
+                .unwrap()
         });
         for replica in new.iter().cycle().take(6) {
             assert_eq!(outcome(replica.propose(2)), Ok(2));
@@ -259,7 +271,13 @@ fn old_binary_stops_when_it_receives_a_newer_log_or_snapshot() {
         assert_eq!(outcome(old.status_when(|_| false)), Err(reason));
         stop([old]);
         if is_compacted {
-            assert_too_old(cluster.builder(3).start(App::<1>::default), 2);
+            assert_too_old(
+                cluster
+                    .builder(3)
+                    .start(App::<1>::default)
+                    .and_then(await_start),
+                2,
+            );
         }
         assert_eq!(outcome(cluster.start::<App<2>>(3).propose(2)), Ok(2));
     }
@@ -352,9 +370,15 @@ fn replay_restore_and_recovery_keep_the_version() {
     replay
         .restore_cluster(dir.0.join("1"), &restoration, &App::default())
         .unwrap();
-    assert_too_old(on_disk(&dir).start(App::<1>::default), 2);
+    assert_too_old(
+        on_disk(&dir).start(App::<1>::default).and_then(await_start),
+        2,
+    );
     recover_cluster(dir.0.join("1"), &Recovery::accept_data_loss()).unwrap();
-    assert_too_old(on_disk(&dir).start(App::<1>::default), 2);
+    assert_too_old(
+        on_disk(&dir).start(App::<1>::default).and_then(await_start),
+        2,
+    );
 }
 
 #[test]

@@ -4,7 +4,9 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use crate::common::{Dir, Journal, TestCluster, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use little_raft::error::{
     ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
@@ -34,12 +36,16 @@ fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = described(id, members, dir);
     builder
         .start(Journal::default)
+        .and_then(await_start)
         .expect("replica should start")
 }
 
 fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
     let builder = described(WITNESS, members, dir);
-    builder.start_witness().expect("witness should start")
+    builder
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
@@ -100,7 +106,10 @@ impl Watched {
         let seen = reader.clone();
         let builder =
             described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
-        let replica = builder.start_witness().expect("witness should start");
+        let replica = builder
+            .start_witness()
+            .and_then(await_start)
+            .expect("witness should start");
         let reader = reader.get().expect("storage should be open").clone();
         Self { replica, reader }
     }
@@ -158,8 +167,14 @@ struct Three {
 impl Three {
     fn new() -> Self {
         let hub = MemoryCluster::new();
-        let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
-        let witness = in_memory(&hub, WITNESS).start_witness();
+        let full = [1, 2].map(|id| {
+            in_memory(&hub, id)
+                .start(Journal::default)
+                .and_then(await_start)
+        });
+        let witness = in_memory(&hub, WITNESS)
+            .start_witness()
+            .and_then(await_start);
         Self {
             full: full
                 .map(|started| Some(started.expect("replica should start")))
@@ -225,6 +240,7 @@ fn witness_joins_and_leaves() {
     let cluster = TestCluster::new(2);
     let witness = joiner(WITNESS, &cluster)
         .start_witness()
+        .and_then(await_start)
         .expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, "x");
     let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
@@ -277,6 +293,7 @@ fn inconsistent_witness_settings_are_rejected() {
     let start = |builder| {
         in_memory(builder)
             .start(Journal::default)
+            .and_then(await_start)
             .expect_err("start should fail")
     };
     for (error, text) in [
@@ -299,6 +316,7 @@ fn inconsistent_witness_settings_are_rejected() {
             Replica::builder(1)
                 .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
                 .start_witness()
+                .and_then(await_start)
                 .expect_err("start should fail"),
             "replica 1 is not a witness",
         ),
@@ -334,6 +352,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
     };
     let error = at(3)
         .start(Journal::default)
+        .and_then(await_start)
         .map(drop)
         .expect_err("a witness should not start as a full replica");
     assert!(
@@ -343,7 +362,11 @@ fn member_cannot_switch_between_witness_and_full_replica() {
     let builder = Replica::builder(1)
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let error = builder.data_dir(dir.0.join("1")).start_witness().map(drop);
+    let error = builder
+        .data_dir(dir.0.join("1"))
+        .start_witness()
+        .and_then(await_start)
+        .map(drop);
     let error = error.expect_err("a full replica should not start as a witness");
     assert!(
         matches!(error, StartError::NoWitness { id: ReplicaId(1) }),
@@ -357,10 +380,13 @@ fn member_cannot_switch_between_witness_and_full_replica() {
 #[test]
 fn replica_added_with_wrong_kind_stops() {
     let cluster = TestCluster::new(2);
-    let full = joiner(3, &cluster).start(Journal::default);
+    let full = joiner(3, &cluster)
+        .start(Journal::default)
+        .and_then(await_start);
     let full = full.expect("replica should start");
     let witness = joiner(4, &cluster)
         .start_witness()
+        .and_then(await_start)
         .expect("witness should start");
     let changes = MemberChange::new()
         .add_witness(3, "x")
@@ -391,7 +417,10 @@ fn witness_starts_with_membership_of_former_replica() {
             .data_dir(&dir.0);
         builder.cluster(MemoryCluster::new().link(WITNESS))
     };
-    let witness = builder().start_witness().expect("witness should start");
+    let witness = builder()
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start");
     outcome(witness.stop()).expect("witness should stop cleanly");
 
     let mut log = WalStorage::new(&dir.0);
@@ -427,5 +456,8 @@ fn witness_starts_with_membership_of_former_replica() {
     log.open(&bootstrap).expect("storage should open");
     log.append(&[write]).expect("append should succeed");
     drop(log);
-    builder().start_witness().expect("witness should restart");
+    builder()
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should restart");
 }

@@ -178,7 +178,7 @@ fn stopped(reason: &StopReason) -> String {
         ),
         StopReason::Storage(error) => format!("它的存储出错：{error}"),
         StopReason::Corrupt(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
-        StopReason::RestartFailed { error, .. } => format!("修复后未能重新启动：{error}"),
+        StopReason::StartFailed { error, .. } => format!("副本未能启动：{error}"),
         StopReason::Machine(error) => format!("它的状态机出错：{error}"),
         StopReason::Diverged { index } => format!(
             "在索引 {index} 处，它的状态与多数副本的不同：成员是从不同时刻的拷贝恢复的，状态机不是确定性的，它的快照有遗漏，\

@@ -106,7 +106,7 @@ impl ServeError {
                 let skip = skip::command_line(data_dir, entry);
                 Self::Command { reason, skip }
             }
-            StopReason::RestartFailed { error, is_corrupt } => Self::Restart { error, is_corrupt },
+            StopReason::StartFailed { error, is_corrupt } => Self::Restart { error, is_corrupt },
             reason => Self::Stopped(reason),
         }
     }

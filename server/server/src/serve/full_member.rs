@@ -158,7 +158,7 @@ fn start_replica(
         let mut opened = lock(&for_repair);
         opened.failure = opened.take_failure();
     });
-    builder.start_durable(move |_| match open() {
+    let replica = builder.start_durable(move |_| match open() {
         Ok(store) => {
             let reader = Some(store.reader());
             *lock(&shared) = OpenStore {
@@ -179,7 +179,9 @@ fn start_replica(
             lock(&shared).failure = Some(error);
             Err(summary)
         }
-    })
+    })?;
+    replica.started().wait()?;
+    Ok(replica)
 }
 
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or

@@ -288,6 +288,7 @@ async fn witness(
     data_dir::claim(&config.data_dir, true)?;
     let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
     let replica = replica_builder(config, monitoring).start_witness()?;
+    replica.started().await?;
     watcher.start(config, &replica)?;
     announce::save_names(config);
     let members = config.initial_members.iter();

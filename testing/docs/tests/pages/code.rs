@@ -91,7 +91,6 @@ fn wire_format_document_matches_the_codec() {
     let sources = [
         "library/core/src/message.rs",
         "library/core/src/codec/fields.rs",
-        "library/engine/src/startup_decision/mod.rs",
         "library/little-raft/src/client/request.rs",
     ];
     for path in sources {

@@ -19,7 +19,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
         &["StorageError", "StopReason"],
     ),
     ("library/engine/src/error/start.rs", &["StartError"]),
-    ("library/little-raft/src/heal/error.rs", &["HealError"]),
+    ("library/little-raft/src/repair/error.rs", &["HealError"]),
     (
         "library/wal/src/error.rs",
         &["Corruption", "OpenError", "AppendError"],

@@ -6,28 +6,28 @@ use std::marker::PhantomData;
 
 use little_raft::Context;
 use little_raft::cluster::Membership;
-use little_raft::error::{ProposeError, ReadError, StartError, StopReason};
+use little_raft::error::{ProposeError, ReadError, StopReason};
 
+use little_raft::internals::PeerReply;
 use little_raft::raw::Bytes;
 use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
-use little_raft_core::{Config, Identity, Now, Raft};
+use little_raft_core::{Now, Raft};
+use little_raft_engine::identity::token_hash;
 use little_raft_engine::raw::Kind;
-use little_raft_engine::startup_decision::{PeerReply, token_hash};
 use little_raft_engine::{EngineInput, ReadTask};
 
-use super::checks::Durable;
 use super::disk::SimDisk;
-use super::identity::TOKEN;
 use super::leader_tasks::RunningTasks;
+use super::node::TOKEN;
 use super::probe::Probe;
 use super::progress::Progress;
-use super::replica::{Part, Replica, Setup, StepOutput};
+use super::replica::{Part, Replica, StepOutput};
 use crate::random::Random;
 
 /// A placeholder for a witness's state machine, like [`little_raft::cluster::Witness`], but with
 /// the response type of the full replicas.
-pub(super) struct WitnessMachine<M>(PhantomData<fn(M)>);
+pub(super) struct WitnessMachine<M>(pub(super) PhantomData<fn(M)>);
 
 pub(super) enum AnyReplica<M: RawStateMachine<Response: Debug>> {
     Full(Box<Replica<Probe<M>>>),
@@ -45,48 +45,8 @@ macro_rules! each {
 }
 
 impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
-    /// Starts a witness on this disk.
-    pub(super) fn witness(
-        disk: &SimDisk,
-        durable: &Durable,
-        setup: &Setup,
-        config: impl FnOnce(Config) -> Config,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        let config = |defaults| Config {
-            witness: true,
-            ..config(defaults)
-        };
-        let started = Replica::start(
-            disk,
-            durable,
-            setup,
-            WitnessMachine(PhantomData),
-            config,
-            now,
-        )?;
-        Ok(Self::Witness(Box::new(started)))
-    }
-
-    /// Starts a replica with this state machine.
-    pub(super) fn full(
-        disk: &SimDisk,
-        durable: &Durable,
-        setup: &Setup,
-        machine: Probe<M>,
-        config: impl FnOnce(Config) -> Config,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        let started = Replica::start(disk, durable, setup, machine, config, now)?;
-        Ok(Self::Full(Box::new(started)))
-    }
-
     pub(super) fn raft(&self) -> &Raft {
         each!(self, replica => replica.engine.raft())
-    }
-
-    pub(super) fn identity(&self) -> &Identity {
-        each!(self, replica => &replica.identity)
     }
 
     /// Returns the description that the replica gives to its peers.
@@ -116,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn deadline(&self) -> Option<u64> {
-        each!(self, replica => replica.engine.deadline())
+        each!(self, replica => replica.scheduler.deadline(&replica.engine))
     }
 
     /// Returns how far the cluster time is ahead of the replica's monotonic clock.

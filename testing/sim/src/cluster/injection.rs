@@ -255,8 +255,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn end(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
-        host.repair = None;
-        host.foreign_peers.clear();
+        (host.repair, host.node) = (None, None);
+        host.foreign_peers = Default::default();
         if let Some(running) = host.running.take() {
             running.end_in_the_middle(&host.disk, &mut self.random);
             self.report_crash(id);

@@ -14,7 +14,7 @@ use little_raft_core::{Change, Member, Raft};
 use super::corruption::Corruption;
 use super::disk::{MACHINE_DIR, SimDisk};
 use super::fault::Fault;
-use super::supervisor::RepairStep;
+use super::node::AnyNode;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
@@ -285,7 +285,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Handles a replica that has detected corruption. The error must name the corrupted file.
-    pub(super) fn found_corruption(&mut self, id: u64, error: &str, step: Option<RepairStep>) {
+    pub(super) fn found_corruption(&mut self, id: u64, error: &str, found: Option<Found>) {
         let portable = |text: &str| text.replace('\\', "/");
         if let Some(DataLoss::Corrupted(_, path)) = self.data_loss.clone()
             && !portable(error).contains(&portable(&self.known_as(id, &path).to_string_lossy()))
@@ -301,15 +301,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.hosts[&id].running.is_some() {
             self.note_fault();
         }
-        match step.filter(|_| self.hosts[&id].setup.heals) {
-            Some(step) if self.disks.is_some() => self.begin_repair(id, step),
-            Some(step) => {
+        match found.filter(|_| self.hosts[&id].setup.heals) {
+            Some(found) if self.disks.is_some() => self.begin_repair(id, found),
+            Some(found) => {
                 self.data_loss = Some(DataLoss::Corrupt(id));
                 // States diverge only in the disk-fault mode, so occasionally treat a lost state as
                 // diverged.
-                let diverged = RepairStep::MoveAside(Found::Diverged(0));
-                let is_diverged = matches!(step, RepairStep::Fetch(_)) && self.random.chance(200);
-                self.begin_repair(id, if is_diverged { diverged } else { step });
+                let diverged = Found::Diverged(0);
+                let is_diverged = self.hosts[&id]
+                    .node
+                    .as_ref()
+                    .is_some_and(AnyNode::is_fetching)
+                    && self.random.chance(200);
+                self.begin_repair(id, if is_diverged { diverged } else { found });
             }
             None if self.disks.is_some() => self.leave_to_operator(id),
             None => {

@@ -34,7 +34,17 @@ pub(super) struct DemotionRequest {
     pub(super) version: u64,
 }
 
-impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
+    pub(super) fn peers_of(&self, id: u64) -> SimPeers<'_, 'a, M> {
+        SimPeers {
+            world: self,
+            id,
+            is_demoted: false,
+            request: RefCell::default(),
+            noise: None,
+        }
+    }
+
     /// Returns the replica `to`, if it would reply to a request from the host `from`.
     pub(super) fn reachable(&self, from: u64, to: u64) -> Option<&AnyReplica<M>> {
         let is_cut = self.cut.contains(&(from, to)) || self.cut.contains(&(to, from));
@@ -60,7 +70,7 @@ impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
     }
 }
 
-impl<M: RawStateMachine<Response: Debug>> Peers for SimPeers<'_, '_, M> {
+impl<M: RawStateMachine<Response: Debug>> Peers for &SimPeers<'_, '_, M> {
     fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
         Ok(self.replica(peer)?.peer_info())
     }

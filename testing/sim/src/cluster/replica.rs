@@ -14,18 +14,18 @@ use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
 use little_raft::error::{StartError, StopReason, StorageError};
 use little_raft::internals::{
-    Campaign, PoisonEntries, SkipFacts, SkipMarkers, SkipStep, WalStorage, staged,
+    Campaign, Opened, PoisonEntries, SkipFacts, SkipMarkers, SkipStep, WalStorage, staged,
 };
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
-use little_raft_core::{Config, Entry, Input, Now};
+use little_raft_core::{Entry, Input, Now};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, Engine, EngineConfig, EngineInput, FileWork,
     FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, RecordingChunk, ReplicaParts,
-    Scrubber, SnapshotLabel, SnapshotRead, Source, SourceRequest, StartingReplica, StoredChunk,
+    Scheduler, Scrubber, SnapshotLabel, SnapshotRead, Source, SourceRequest, StoredChunk,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
@@ -92,7 +92,7 @@ impl Setup {
 
 pub(super) struct Replica<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
-    pub(super) identity: Identity,
+    pub(super) scheduler: Scheduler<M>,
     log: LogWriter,
     files: FileWorker,
     pub(super) scrubber: Scrubber,
@@ -191,17 +191,15 @@ impl<M: RawStateMachine> Replica<M> {
     /// Starts a replica on this disk.
     pub(super) fn start(
         disk: &SimDisk,
-        durable: &Durable,
         setup: &Setup,
-        mut machine: M,
-        config: impl FnOnce(Config) -> Config,
+        opened: Opened<M>,
         now: Now,
     ) -> Result<Self, StartError> {
-        let storage = setup.storage(disk, durable);
-        let opening = StartingReplica::open(storage, &setup.bootstrap, &mut machine, now)?;
-        let identity = opening.identity().clone();
-        let config = config(Config::new(&identity));
-        let parts = opening.begin(machine, config, setup.engine, setup.applier, now);
+        let mut engine = setup.engine;
+        engine.random = (opened.config.seed >> 32) as u32;
+        let parts = opened
+            .replica
+            .begin(opened.machine, opened.config, engine, setup.applier, now);
         let ReplicaParts {
             mut engine,
             log,
@@ -219,7 +217,7 @@ impl<M: RawStateMachine> Replica<M> {
         }
         Ok(Self {
             engine,
-            identity,
+            scheduler: Scheduler::default(),
             log,
             files,
             scrubber,
@@ -345,14 +343,11 @@ impl<M: RawStateMachine> Replica<M> {
         Ok(StepOutput::default())
     }
 
-    /// Runs the engine as the real runtime does: inputs first, then timers, then outputs.
     fn run_core(&mut self, now: Now) -> StepOutput {
         let election_before = self.engine.raft().config().timing.election;
-        for event in mem::take(&mut self.inbox) {
-            self.engine.step(now, event);
-        }
+        self.scheduler
+            .step(&mut self.engine, now, mem::take(&mut self.inbox));
         self.is_woken = false;
-        self.engine.wake(now);
         let outputs = self.engine.take_outputs(now);
         if let Some(part) = &outputs.record {
             let bytes = part.bytes.clone();

@@ -3,28 +3,19 @@
 use little_raft_engine::raw::Kind;
 use std::fmt::Debug;
 use std::io;
-use std::time::Duration;
 
 use little_raft::error::StartError;
-use little_raft::internals::{Corruption, Healing, MemberFile, MemberFileWriter, cluster_id};
+use little_raft::internals::{Corruption, Step, cluster_id};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Config, Identity, Now};
-use little_raft_engine::startup_decision::Directory;
 
-use super::any_replica::AnyReplica;
-use super::checks::Durable;
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;
-use super::identity::TOKEN;
 use super::ledger::Incarnation;
+use super::node::{SimHost, Started, TOKEN};
 use super::probe::Probe;
 use super::stall::Stall;
-use super::supervisor::RepairStep;
-use super::world::{SimEvent, World, time};
+use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
-
-/// A replica that has started, and its member file.
-type Opened<M> = (AnyReplica<M>, Option<MemberFile>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Starts all replicas and the clients.
@@ -36,7 +27,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn start(&mut self, id: u64) {
-        let seed = self.random.next();
         let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
@@ -44,44 +34,63 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         host.start += 1;
+        host.node = None;
+        self.install_binary(id);
+        self.host(id).node = Some(self.new_node(id, &self.hosts[&id].disk));
+        self.open(id);
+    }
+
+    /// Lets the node open its storage, at the start of the process or after a repair.
+    pub(super) fn open(&mut self, id: u64) {
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        let (mut node, seed) = (
+            host.node.take().expect("node should exist"),
+            self.random.next(),
+        );
         host.busy.clear();
         host.wake_at = None;
         host.standstill = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
-        self.install_binary(id);
         self.prepare_directory(id);
         let host = &self.hosts[&id];
-        let opened = self.open(id, seed, &host.disk, &host.durable, time(self.now, host));
+        let step = node.advance(&SimHost {
+            peers: self.peers_of(id),
+            disk: &host.disk,
+            durable: &host.durable,
+            seed,
+        });
         // The power may have failed even if the replica did not detect it.
         let has_power = host.disk.cancel_power_failure();
         self.note_failed_reads(id, "read error during startup");
-        match opened {
-            Ok(opened) if has_power => self.started(id, opened),
-            Ok(opened) => {
-                drop(opened);
+        let corruption = node.corruption().cloned();
+        self.host(id).node = Some(node);
+        match (step, corruption) {
+            (Step::Opened(started), _) if has_power => self.started(id, started),
+            (Step::Failed(error), _) => self.failed_to_start(id, &error),
+            (_, Some(found)) if has_power => self.handle_error(id, &found.to_string(), Some(found)),
+            (step, _) => {
+                drop(step);
                 self.stop_after_disk_failure(id, "simulated power failure");
             }
-            Err(error) => self.failed_to_start(id, &error),
         }
     }
 
     fn failed_to_start(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
-        let step = match error {
-            StartError::Corrupt(cause) => Some(RepairStep::Fetch(cause.clone())),
-            _ => Corruption::of_start(error).map(RepairStep::MoveAside),
-        };
+        let is_corrupt =
+            matches!(error, StartError::Corrupt(_)) || Corruption::of_start(error).is_some();
         // The checksums of the log's files do not cover their format version, so corruption of that
         // field is not repaired automatically.
-        let needs_operator = text.contains("has format version");
+        let needs_operator =
+            text.contains("has format version") || (is_corrupt && !self.hosts[&id].setup.heals);
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if self.is_too_old(&text) {
             self.lock_out(id);
-        } else if (step.is_some() || needs_operator) && self.is_corrupted(id) {
-            self.found_corruption(id, &text, step);
+        } else if needs_operator && self.is_corrupted(id) {
+            self.found_corruption(id, &text, None);
         } else if self.disks.is_none() || !self.check_refusal(id, error) {
             self.violate("restart", format!("replica {id} failed to start: {text}"));
             self.host(id).last_error = text;
@@ -103,53 +112,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Opens this replica on its own disk or on a clone.
-    pub(super) fn open(
-        &self,
-        id: u64,
-        seed: u64,
-        disk: &SimDisk,
-        durable: &Durable,
-        now: Now,
-    ) -> Result<Opened<M>, StartError> {
-        let setup = &mut self.hosts[&id].setup.clone();
-        setup.engine.random = (seed >> 32) as u32;
-        let healing = self.healing_on(id, disk);
-        healing.iter().try_for_each(Healing::check_directory)?;
-        let file = healing.map(|it| it.member_file());
-        let mut file = file.transpose()?.flatten();
-        let waits_for_all = setup.waits_for_all || file.is_some();
-        let machine = (!setup.is_witness).then(|| self.machine(id, disk));
-        let machine = machine.transpose();
-        let machine = machine.map_err(|error| StartError::CorruptState(error.to_string()))?;
-        setup.bootstrap = match (setup.storage(disk, durable).identity()?, &machine) {
-            (Some(stored), _) => Identity {
-                replica: setup.bootstrap.replica,
-                ..stored
-            },
-            (None, Some(machine)) => self.identify(id, Directory::of(None, machine)?, &mut file)?,
-            (None, None) => self.identify(id, Directory::Empty, &mut file)?,
-        };
-        let config = |config: Config| Config {
-            requests_readmission: setup.heals,
-            is_restored: config.cluster != cluster_id(TOKEN, &setup.bootstrap.initial_members),
-            bootstrap_wait: match setup.bootstrap.initial_members.len() {
-                _ if !waits_for_all => config.bootstrap_wait,
-                1 => Duration::from_secs(3),
-                _ => config.bootstrap_wait * 1_000_000,
-            },
-            timing: self.timing,
-            leases: self.leases,
-            seed,
-            ..self.environment.limit(config)
-        };
-        let running = match machine {
-            Some(machine) => AnyReplica::full(disk, durable, setup, machine, config, now)?,
-            None => AnyReplica::witness(disk, durable, setup, config, now)?,
-        };
-        Ok((running, file))
-    }
-
     pub(super) fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
         let machine = (self.make)(disk)?;
         let is_in_memory = M::Kind::durable(&machine).is_none();
@@ -169,16 +131,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    fn started(&mut self, id: u64, (running, file): Opened<M>) {
+    fn started(&mut self, id: u64, (running, writer): Started<M>) {
         let may_forget = self.may_forget(id);
-        let identity = running.identity().clone();
+        let cluster = running.raft().config().cluster;
         let flags = &self.hosts[&id].setup.bootstrap.initial_members;
-        let ignores_flags = !flags.is_empty() && cluster_id(TOKEN, flags) != identity.cluster;
+        let ignores_flags = !flags.is_empty() && cluster_id(TOKEN, flags) != cluster;
         if self.disks.is_some() && ignores_flags && running.raft().last().index == 0 {
             self.reach("empty member rejoined despite its flags");
         }
-        let writer = |healing| (MemberFileWriter::new(healing, identity, file), None);
-        self.host(id).member_file = self.healing(id).map(writer);
+        self.host(id).member_file = writer.map(|writer| (writer, None));
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         let difference = host.durable.take_difference();
         host.running = Some(running);
@@ -202,6 +163,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.reach("replica stopped by a disk failure");
         self.log_event(format!("{id} stops: {error}"));
         let was_starting = self.hosts[&id].running.is_none();
+        self.host(id).node = None;
         self.down(id);
         self.note_fault();
         let disk = &self.hosts[&id].disk;

@@ -6,6 +6,7 @@
 use std::fmt::Debug;
 
 use little_raft::cluster::ReplicaId;
+use little_raft::internals::Step;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Now};
 use little_raft_wal::CorruptDirectory;
@@ -14,8 +15,9 @@ use super::any_replica::AnyReplica;
 use super::checks::Durable;
 use super::fault::Fault;
 use super::lost_data::LOG_DIR;
+use super::node::SimHost;
 use super::replica::Part;
-use super::world::{SimEvent, World, time};
+use super::world::{SimEvent, World};
 use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 
@@ -38,8 +40,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         );
         let host = &self.hosts[&id];
         let (disk, clock) = (host.disk.copy(), host.clock);
-        let now = time(self.now, host);
-        let Ok((running, _)) = self.open(id, seed, &disk, &Durable::default(), now) else {
+        let clone = SimHost {
+            peers: self.peers_of(id),
+            disk: &disk,
+            durable: &Durable::default(),
+            seed,
+        };
+        let Step::Opened((running, _)) = self.new_node(id, &disk).advance(&clone) else {
             return;
         };
         self.checks.begin_twin();

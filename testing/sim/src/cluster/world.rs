@@ -8,7 +8,7 @@ use std::time::Duration;
 use little_raft::cluster::{Member, Membership, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::internals::{Corruption, MemberFileWriter, cluster_id};
+use little_raft::internals::{Corruption, ForeignPeers, MemberFileWriter, cluster_id};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Identity;
@@ -25,17 +25,18 @@ use super::disk::SimDisk;
 use super::disk_faults::{Disks, Layout, may_be_foreign};
 use super::environment::{Environment, draw_timing};
 use super::fault::{Fault, Faults};
-use super::identity::TOKEN;
 use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
 use super::links::Links;
 use super::lost_data::DataLoss;
 use super::network::{Joining, Network};
+use super::node::AnyNode;
+use super::node::TOKEN;
 use super::probe::Probe;
+use super::repair::Repair;
 use super::replica::{Part, Setup};
 use super::simulation::Options;
 use super::stall::Stall;
-use super::supervisor::{Repair, RepairStep};
 use super::transfers::Handover;
 use super::twin::Twin;
 use super::upgrade::Binary;
@@ -138,7 +139,8 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The writer of the member file, and the membership that it has last received.
     pub(super) member_file: Option<(MemberFileWriter, Option<Membership>)>,
     /// The members of other clusters that have dialed this process.
-    pub(super) foreign_peers: BTreeSet<u64>,
+    pub(super) foreign_peers: ForeignPeers,
+    pub(super) node: Option<AnyNode<M>>,
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
@@ -564,7 +566,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             running: None,
             repair: None,
             member_file: None,
-            foreign_peers: BTreeSet::new(),
+            foreign_peers: ForeignPeers::default(),
+            node: None,
             start: 0,
             busy: BTreeSet::new(),
             wake_at: None,
@@ -813,16 +816,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             StopReason::Diverged { .. } => self.note_divergence(id),
             _ => {}
         }
-        let step = Corruption::of(reason).map(RepairStep::MoveAside);
-        self.handle_error(id, &reason.to_string(), step);
+        self.handle_error(id, &reason.to_string(), Corruption::of(reason));
     }
 
-    /// Like `failed`, with the `step` that would repair the error.
-    pub(super) fn handle_error(&mut self, id: u64, error: &str, step: Option<RepairStep>) {
+    /// Like `failed`, with the corruption that was `found`, if any.
+    pub(super) fn handle_error(&mut self, id: u64, error: &str, found: Option<Corruption>) {
         match self.hosts[&id].disk.has_failed_operation() {
             true => self.stop_after_disk_failure(id, error),
             false if self.is_too_old(error) => self.lock_out(id),
-            false if self.is_corrupted(id) => self.found_corruption(id, error, step),
+            false if self.is_corrupted(id) => self.found_corruption(id, error, found),
             false => self.violate(
                 "no unexpected stops",
                 format!("replica {id} stopped: {error}"),

@@ -8,10 +8,9 @@ use std::path::Path;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{StartError, StopReason};
-use little_raft::internals::{HealError, MemberFile};
+use little_raft::internals::{Directory, HealError, MemberFile};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft_engine::startup_decision::Directory;
 use little_raft_engine::{EngineInput, Responder, Submission};
 use little_raft_wal::CorruptDirectory;
 

@@ -9,8 +9,8 @@ use little_raft_tools::recover::RecoveryEnv;
 use little_raft_tools::restore::{Restoration, restore_cluster_in};
 
 use super::volume::{DIRECTORIES, Volume};
-use crate::cluster::identity::TOKEN;
 use crate::cluster::lost_data::LOG_DIR;
+use crate::cluster::node::TOKEN;
 use crate::cluster::probe::Probe;
 use crate::cluster::world::World;
 

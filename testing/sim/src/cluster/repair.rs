@@ -1,7 +1,5 @@
-//! Runs the library's repair code on the simulated disk. Like the library's supervisor, this module
-//! only decides when to call that code, and retries it while the member is waiting for its peers.
+//! Schedules the steps of a node's repair, injects faults into them, and checks their effects.
 
-use std::cell::RefCell;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,14 +8,15 @@ use std::time::Duration;
 use little_raft::Pending;
 use little_raft::config::HealingOptions;
 use little_raft::error::MembersError;
-use little_raft::internals::{Corruption, HealError, Healing, staged};
+use little_raft::internals::{Corruption, HealError, Healing, Step};
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Change, Identity, Membership, ReplicaId};
-use little_raft_engine::{ChangeRequest, EngineInput, MissingState, Responder};
+use little_raft_core::{Change, Membership, ReplicaId};
+use little_raft_engine::{ChangeRequest, EngineInput, Responder};
 
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
 use super::fault::Fault;
 use super::lost_data::LOG_DIR;
+use super::node::{AnyNode, SimHost, Started};
 use super::peers::{DemotionRequest, SimPeers};
 use super::world::{SimEvent, World, time};
 use crate::clock::MILLI;
@@ -25,17 +24,8 @@ use crate::clock::MILLI;
 /// The time between two attempts.
 const RETRY_NANOS: u64 = 100 * MILLI;
 
-/// The next step of a repair.
-#[derive(Clone, Debug)]
-pub(super) enum RepairStep {
-    MoveAside(Corruption),
-    /// Fetches a snapshot. The text is the cause of the repair.
-    Fetch(String),
-}
-
 /// A repair that a stopped member is attempting.
 pub(super) struct Repair {
-    step: RepairStep,
     pub(super) began: u64,
     demotion: Option<Pending<Membership, MembersError>>,
 }
@@ -87,13 +77,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    pub(super) fn begin_repair(&mut self, id: u64, step: RepairStep) {
-        self.log_event(format!("{id} begins a repair: {step:?}"));
+    pub(super) fn begin_repair(&mut self, id: u64, corruption: Corruption) {
+        self.log_event(format!("{id} begins a repair: {corruption:?}"));
         let began = self.now;
         let host = self.host(id);
         host.running = None;
+        let node = host.node.as_mut().expect("node should exist");
+        if node.corruption() != Some(&corruption) {
+            node.repair(corruption);
+        }
         host.repair = Some(Repair {
-            step,
             began,
             demotion: None,
         });
@@ -108,17 +101,22 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(mut repair) = host.repair.take_if(|_| is_current) else {
             return;
         };
+        let Some(mut node) = host.node.take_if(|node| node.corruption().is_some()) else {
+            return self.open(id);
+        };
+        let (corruption, is_fetching) = (node.corruption().cloned(), node.is_fetching());
         if self.faults.allows(Fault::PowerCut) && self.random.chance(300) {
             let after = self.random.below(30);
             self.hosts[&id].disk.fail_after(after, Failure::Power);
         }
-        if let RepairStep::MoveAside(Corruption::WrongCluster) = repair.step {
+        if corruption == Some(Corruption::WrongCluster) {
             // The empty log is replaced with one that has other initial members.
             self.hosts[&id].durable.forget();
         }
         let before = self.log_files(id);
-        let outcome = self.run_attempt(id, &mut repair);
-        if matches!(repair.step, RepairStep::MoveAside(_)) && self.log_files(id) != before {
+        let step = self.run_attempt(id, &mut node, &mut repair);
+        self.host(id).node = Some(node);
+        if !is_fetching && self.log_files(id) != before {
             self.check_demoted(id);
         }
         let disk = &self.hosts[&id].disk;
@@ -129,54 +127,43 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if disk.has_failed_operation() {
             return self.stop_after_disk_failure(id, "its disk failed during a repair");
         }
-        if let (RepairStep::MoveAside(Corruption::Diverged(_)), Err(HealError::Waiting(_))) =
-            (&repair.step, &outcome)
-        {
-            self.note_known_divergence(id);
-        }
-        match outcome {
-            Ok(()) => self.finish_step(id, &repair),
-            Err(HealError::Waiting(why)) => {
+        match step {
+            Step::Repaired => self.finish_step(id, repair, is_fetching),
+            Step::Waiting(why) => {
+                if let Some(Corruption::Diverged(_)) = corruption {
+                    self.note_known_divergence(id);
+                }
                 let host = self.host(id);
                 (host.last_error, host.repair) = (why, Some(repair));
                 self.at(RETRY_NANOS, SimEvent::AttemptRepair { id, start });
             }
-            Err(error) => self.abandon_repair(id, &error),
+            Step::Abandoned(error, _) => self.abandon_repair(id, &error),
+            _ => unreachable!("node should be repairing"),
         }
     }
 
-    fn run_attempt(&mut self, id: u64, repair: &mut Repair) -> Result<(), HealError> {
+    fn run_attempt(
+        &mut self,
+        id: u64,
+        node: &mut AnyNode<M>,
+        repair: &mut Repair,
+    ) -> Step<Started<M>> {
         let answer = repair.demotion.take_if(|pending| pending.is_ready());
         let is_noisy = self.injects_faults && self.random.chance(200);
         let peers = SimPeers {
-            id,
             is_demoted: answer.is_some_and(|pending| pending.wait().is_ok()),
-            request: RefCell::default(),
             noise: is_noisy.then(|| self.random.next()),
-            world: self,
+            ..self.peers_of(id)
         };
-        let healing = self.healing(id).expect("self-healing should be enabled");
-        let (host, now) = (&self.hosts[&id], self.wall_time(id));
-        let outcome = match &repair.step {
-            RepairStep::MoveAside(corruption) => {
-                healing.repair(&healing.inspect()?, corruption, &peers, now)
-            }
-            RepairStep::Fetch(cause) => {
-                let storage = host.setup.storage(&host.disk, &host.durable);
-                let stored = storage.identity()?;
-                let identity = Identity {
-                    replica: ReplicaId(id),
-                    ..stored.unwrap_or_else(|| host.setup.bootstrap.clone())
-                };
-                let mut missing = MissingState::open(storage, &identity)?;
-                let machine = self
-                    .machine(id, &host.disk)
-                    .map_err(|error| HealError::Waiting(error.to_string()))?;
-                missing.snapshots = staged(missing.snapshots, &machine);
-                healing.fetch_state(&missing, cause, &peers, now)
-            }
+        let (disk, durable) = (&self.hosts[&id].disk, &self.hosts[&id].durable);
+        let host = SimHost {
+            peers,
+            disk,
+            durable,
+            seed: 0,
         };
-        let request = peers.request.into_inner();
+        let outcome = node.advance(&host);
+        let request = host.peers.request.into_inner();
         if let Some(request) = request.filter(|_| repair.demotion.is_none()) {
             repair.demotion = Some(self.request_demotion(request));
         }
@@ -196,17 +183,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         pending
     }
 
-    fn finish_step(&mut self, id: u64, repair: &Repair) {
-        let what = match repair.step {
-            RepairStep::MoveAside(_) => "corrupted data moved aside",
-            RepairStep::Fetch(_) => "snapshot fetched before startup",
+    fn finish_step(&mut self, id: u64, repair: Repair, is_fetching: bool) {
+        let what = if is_fetching {
+            "snapshot fetched before startup"
+        } else {
+            "corrupted data moved aside"
         };
         self.reach(what);
         if self.disks.is_some() && self.now > repair.began + 30 * self.election_nanos() {
             self.reach("repair waited more than 30 election timeouts");
         }
         self.log_event(format!("{id}: {what}"));
-        self.at(MILLI, SimEvent::Start(id));
+        let host = self.host(id);
+        // A fetch keeps the state machine, which the ledger identifies by this number.
+        host.start += u64::from(!is_fetching);
+        host.repair = Some(repair);
+        let start = host.start;
+        self.at(MILLI, SimEvent::AttemptRepair { id, start });
     }
 
     /// Handles a repair that has failed permanently.

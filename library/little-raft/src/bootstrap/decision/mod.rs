@@ -1,14 +1,13 @@
-//! Decides what a starting replica does. The runtime and the simulator collect the [`Facts`] and
-//! carry out the [`Decision`]. `docs/explanation/recovery.md` has a table of the cases.
+//! Decides what a starting replica does. `docs/explanation/recovery.md` has a table of the cases.
 
-use little_raft_core::{
-    Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta, codec_struct,
-};
+use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
 
-use crate::error::StartError;
-use crate::identity::{canonical_address, cluster_id};
-use crate::raw::RawStateMachine;
-use crate::startup::reconcile::persisted_meta;
+use little_raft_engine::error::StartError;
+use little_raft_engine::identity::{canonical_address, cluster_id, token_hash};
+use little_raft_engine::persisted_meta;
+use little_raft_engine::raw::RawStateMachine;
+
+use crate::client::request::PeerReply;
 
 /// Everything that the decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -68,30 +67,6 @@ impl Directory {
     }
 }
 
-/// A running replica's description of itself and its cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerReply {
-    /// The cluster id.
-    pub cluster: u64,
-    /// The committed instance id.
-    pub instance: Option<InstanceId>,
-    /// The [`token_hash`] of the peer's cluster, or else of its settings. It is `None` if the peer
-    /// is joining without a token.
-    pub token_hash: Option<u64>,
-    /// Whether the peer has a leader.
-    pub has_leader: bool,
-    /// The members.
-    pub members: Vec<Member>,
-    /// The version of the peer's state machine.
-    pub version: String,
-    /// The index of the last entry that the peer has applied.
-    pub applied: u64,
-}
-
-codec_struct! {
-    PeerReply { cluster, instance, token_hash, members, version, has_leader, applied }
-}
-
 /// What a starting replica does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
@@ -109,11 +84,6 @@ pub enum Decision {
     ForeignState,
     /// Refuse to start, because the member file describes another member.
     FormerMember,
-}
-
-/// Returns a hash of the cluster token, with which replicas compare their tokens.
-pub fn token_hash(token: &str) -> u64 {
-    cluster_id(token, &[])
 }
 
 /// Returns whether `token` may be the token of this cluster. It may be if a member has the same

@@ -1,4 +1,4 @@
-//! Checks that the supervisor repairs a running replica, and that the replica's handle stays valid.
+//! Checks that a running replica is repaired, and that its handle stays valid.
 
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Cluster, Context, Replica};
 
-use crate::common::{Dir, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{Dir, Watchdog, await_start, members, outcome, stop, timing, until};
 
 const FIRST: &str = "the first command";
 
@@ -203,7 +203,9 @@ impl Three {
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing());
-        (self.adjust)(id, builder).start_durable(move |dir| Tally::open(dir, &probe))
+        (self.adjust)(id, builder)
+            .start_durable(move |dir| Tally::open(dir, &probe))
+            .and_then(await_start)
     }
 
     fn third(&self) -> &Replica<Tally> {
@@ -518,7 +520,7 @@ fn failed_restart_stops_the_replica() {
         .expect("lock should not be poisoned") = Some(StorageError::fatal("no disk"));
     three.inject(Fault::CorruptApply);
     let reason = until("the stop", || three.third().status().stopped);
-    let expected = StopReason::RestartFailed {
+    let expected = StopReason::StartFailed {
         error: "no disk".into(),
         is_corrupt: false,
     };
@@ -558,7 +560,8 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
     let builder = Replica::builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
     let started = builder
         .storage(MemoryStorage::new())
-        .start_durable(|dir| Tally::open(dir, &Arc::default()));
+        .start_durable(|dir| Tally::open(dir, &Arc::default()))
+        .and_then(await_start);
     assert!(matches!(started, Err(StartError::NoDataDir)), "{started:?}");
     assert!(!Path::new("little-raft-77").exists());
 }

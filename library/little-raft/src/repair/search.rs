@@ -3,8 +3,8 @@
 //! The member file may be out of date, because members can be replaced while this one is down. A
 //! search therefore also follows the configured addresses, and the member lists in peers' replies.
 
+use crate::client::request::PeerReply;
 use little_raft_core::{Member, Membership, ReplicaId};
-use little_raft_engine::startup_decision::PeerReply;
 
 use super::{HealError, Healing, MemberFile, Peers};
 

@@ -4,14 +4,14 @@ use std::io::{self, ErrorKind};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::client::request::PeerReply;
 use little_raft_core::Codec;
 use little_raft_engine::JOIN_TIMEOUT;
 use little_raft_engine::error::StartError;
-use little_raft_engine::startup_decision::PeerReply;
 
-use super::blocking::after;
-use super::request::{Failure, JoinRequest, Request};
-use super::router::exchange;
+use crate::client::blocking::after;
+use crate::client::request::{Failure, JoinRequest, Request};
+use crate::client::router::exchange;
 use crate::transport::Cluster;
 
 /// The timeout of the request for a replica's cluster id.
@@ -58,7 +58,7 @@ pub(crate) fn join(
                     rejection = Some(error);
                 }
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    return Err(StartError::Cluster(error));
+                    return Err(StartError::Cluster(error.into()));
                 }
                 Err(error) => errors.push(format!("{address}: {error}")),
             }

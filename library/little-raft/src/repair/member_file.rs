@@ -6,10 +6,10 @@
 use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
+use crate::client::request::PeerReply;
 use bytes::Bytes;
 use little_raft_core::{Codec, Identity, Member, Membership, codec_struct};
 use little_raft_engine::error::StartError;
-use little_raft_engine::startup_decision::PeerReply;
 
 use super::Healing;
 
@@ -134,7 +134,10 @@ impl Healing {
             match bytes.map(|bytes| MemberFile::parse(&bytes)) {
                 Ok(Some(file)) => return Ok(Some(file)),
                 Err(source) if self.exists(&path) => {
-                    outcome = Err(StartError::UnreadableMemberFile { path, source });
+                    outcome = Err(StartError::UnreadableMemberFile {
+                        path,
+                        source: source.into(),
+                    });
                 }
                 _ => {}
             }

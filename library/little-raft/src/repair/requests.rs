@@ -4,12 +4,12 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::client::request::PeerReply;
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Codec, Identity, Membership, ReplicaId, SnapshotMeta};
-use little_raft_engine::startup_decision::PeerReply;
 
-use super::blocking::{BlockingClient, after, read};
-use super::request::{Demotion, Failure, Request};
+use crate::client::blocking::{BlockingClient, after, read};
+use crate::client::request::{Demotion, Failure, Request};
 use crate::transport::Cluster;
 
 /// The time after which an unresponsive replica is considered down.

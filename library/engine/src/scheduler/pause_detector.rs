@@ -2,27 +2,6 @@
 
 use little_raft_core::{Now, Raft, State};
 
-use crate::engine::Engine;
-use crate::inputs::EngineInput;
-use crate::raw::RawStateMachine;
-
-/// Passes all inputs to the engine, and then fires the due timers. The order matters because, after
-/// the process was paused, the inputs include heartbeats from the leader, which must be processed
-/// before the election timer fires.
-pub fn step_all<M: RawStateMachine>(
-    engine: &mut Engine<M>,
-    pause_detector: &mut PauseDetector,
-    now: Now,
-    inputs: impl IntoIterator<Item = EngineInput<M>>,
-) {
-    for input in inputs {
-        engine.step(now, input);
-    }
-    if !pause_detector.must_defer(now, engine.raft()) {
-        engine.wake(now);
-    }
-}
-
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
 ///
@@ -30,14 +9,14 @@ pub fn step_all<M: RawStateMachine>(
 /// read them, a follower whose timer fires more than a heartbeat interval late postpones its
 /// election once, by one heartbeat interval.
 #[derive(Default)]
-pub struct PauseDetector {
+pub(super) struct PauseDetector {
     /// The monotonic time until which timers are postponed.
-    pub deferred_until: u64,
+    pub(super) deferred_until: u64,
 }
 
 impl PauseDetector {
     /// Returns whether the timers that are due at `now` must be postponed.
-    fn must_defer(&mut self, now: Now, raft: &Raft) -> bool {
+    pub(super) fn must_defer(&mut self, now: Now, raft: &Raft) -> bool {
         let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
         let is_late = raft
             .deadline()
@@ -60,6 +39,7 @@ mod tests {
 
     use super::*;
     use crate::tests::{START, engine, heartbeat};
+    use crate::{EngineInput, Scheduler};
 
     const ELECTION: Duration = Duration::from_secs(1);
 
@@ -70,13 +50,13 @@ mod tests {
 
     #[test]
     fn queued_inputs_are_processed_before_timers() {
-        let (mut engine, mut pause_detector) = (engine(ELECTION), PauseDetector::default());
+        let (mut engine, mut scheduler) = (engine(ELECTION), Scheduler::default());
         let due = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let inputs = [EngineInput::message(heartbeat().into())];
-        step_all(&mut engine, &mut pause_detector, due, inputs);
+        scheduler.step(&mut engine, due, inputs);
         assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
         let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
@@ -85,21 +65,21 @@ mod tests {
 
     #[test]
     fn delayed_follower_postpones_its_election_once() {
-        let (mut engine, mut pause_detector) = (engine(ELECTION), PauseDetector::default());
+        let (mut engine, mut scheduler) = (engine(ELECTION), Scheduler::default());
         let heartbeat = engine.raft().config().timing.heartbeat;
         let deadline = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
-        step_all(&mut engine, &mut pause_detector, late, []);
+        scheduler.step(&mut engine, late, []);
         assert_eq!(
             engine.raft().state(),
             State::Follower,
             "the election should be postponed"
         );
         let then = after(late, heartbeat);
-        step_all(&mut engine, &mut pause_detector, then, []);
+        scheduler.step(&mut engine, then, []);
         assert_eq!(
             engine.raft().state(),
             State::PreCandidate,

@@ -9,8 +9,9 @@
 use std::vec::Drain;
 
 use little_raft_core::{Input, Raft, State};
-use little_raft_engine::EngineInput;
-use little_raft_engine::raw::RawStateMachine;
+
+use crate::inputs::EngineInput;
+use crate::raw::RawStateMachine;
 
 /// The maximum time between two batches, in nanoseconds, so that a stalled disk does not hold up
 /// proposals.

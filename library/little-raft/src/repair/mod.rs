@@ -3,24 +3,29 @@
 //! - An **empty** member requests re-admission from the leader
 //!   (`core/src/eligibility/readmission.rs`). The member file next to its data directory shows that
 //!   it is not a new member, so it never bootstraps a cluster without the others
-//!   (`heal/member_file.rs`).
+//!   (`member_file.rs`).
 //! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
-//!   is committed, it moves the data aside and starts empty (`heal/repair.rs`).
+//!   is committed, it moves the data aside and starts empty (`quarantine.rs`).
 //! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
-//!   snapshot from any other member, which does not require a majority (`heal/fetch.rs`).
+//!   snapshot from any other member, which does not require a majority (`fetch.rs`).
 //!
-//! `builder/supervisor.rs` runs these repairs, both at startup and when a running replica detects
-//! corruption. It also retries them, because the code here never sleeps: it receives the disk, the
-//! peers and the time from its caller, which may be the simulator. `runtime/scrub.rs` scans for
-//! corruption once a week. What it finds is repaired in place by the engine, without a restart.
+//! The [`Node`](crate::node::Node) runs these repairs, both at startup and when a running replica
+//! detects corruption. An attempt (`attempt.rs`) tries each member that it can find (`search.rs`),
+//! and never sleeps: if no member can help, the data stays in place and the driver retries. The
+//! repair is complete when the member has regained its role, and only then is the old data deleted
+//! (`writer.rs`).
+//!
+//! `runtime/scrub.rs` scans for corruption once a week. What it finds is repaired in place by the
+//! engine, without a restart.
 
+mod attempt;
 mod corruption;
-mod discovery;
 mod error;
 mod fetch;
 mod member_file;
 mod peers;
-mod repair;
+mod quarantine;
+mod requests;
 mod search;
 mod writer;
 
@@ -33,8 +38,8 @@ use little_raft_core::ReplicaId;
 use little_raft_engine::error::StartError;
 use little_raft_wal::{Disk, RealDisk};
 
+pub(crate) use self::attempt::{PendingRepair, Work};
 pub use self::corruption::Corruption;
-pub(crate) use self::discovery::{Discovery, ForeignPeers};
 pub use self::error::HealError;
 pub use self::member_file::MemberFile;
 pub use self::peers::{Peers, RemotePeers};

@@ -3,8 +3,8 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use crate::client::request::PeerReply;
 use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
-use little_raft_engine::startup_decision::PeerReply;
 
 use super::HealError;
 use crate::client::BlockingClient;

@@ -1,0 +1,170 @@
+//! Lets a member without a log find its cluster among its peers.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use little_raft_core::{Membership, ReplicaId};
+
+use super::decision::{Directory, Facts, is_in_wrong_cluster, original_of};
+use super::{Bootstrap, Stored};
+use crate::client::BlockingClient;
+use crate::client::request::PeerReply;
+use crate::repair::{MemberFile, MemberFileWriter, RemotePeers};
+
+const FOREIGN_PEERS_MAX: usize = 16;
+
+/// A running replica's view of its cluster.
+pub struct OwnView {
+    /// The latest membership, with the committed instance id.
+    pub members: Membership,
+    /// Whether the replica has neither an entry nor a leader.
+    pub is_unused: bool,
+}
+
+/// The outcome of [`Bootstrap::check_cluster`].
+pub enum ClusterCheck {
+    /// There is no evidence against the replica's cluster.
+    Passed,
+    /// The replica's empty log was created for the wrong cluster, and must be replaced.
+    WrongCluster,
+    /// The cluster is a duplicate of the given replica's. The Raft core stops all its members.
+    Duplicate(ReplicaId),
+}
+
+/// The latest addresses from which other clusters have dialed this member. They are the only peers
+/// that a sole initial member can query, so they are kept across a repair.
+#[derive(Clone, Default)]
+pub struct ForeignPeers(Arc<Mutex<VecDeque<String>>>);
+
+impl ForeignPeers {
+    /// Records an address, and drops the oldest one at the limit.
+    pub fn add(&self, address: String) {
+        let mut addresses = self.lock();
+        addresses.retain(|known| *known != address);
+        addresses.push_front(address);
+        addresses.truncate(FOREIGN_PEERS_MAX);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RemotePeers {
+    /// A timeout for [`probe`](Self::probe) that covers a new connection on a slow network.
+    pub const SLOW_PROBE: Duration = Duration::from_secs(10);
+
+    /// Queries all addresses concurrently, and returns the replies that arrive in time.
+    pub fn probe<'a>(
+        &self,
+        addresses: impl IntoIterator<Item = &'a String>,
+        timeout: Duration,
+    ) -> Vec<PeerReply> {
+        let deadline = Instant::now() + timeout;
+        let (sender, replies) = mpsc::channel();
+        for address in addresses {
+            let client = BlockingClient::for_peer(self.0.clone(), address);
+            let (sender, thread) = (sender.clone(), thread::Builder::new());
+            let query = move || client.peer_info().map(|peer_info| sender.send(peer_info));
+            if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
+                tracing::warn!(%error, "cannot query the peer at {address}");
+            }
+        }
+        drop(sender);
+        let time_left = || deadline.saturating_duration_since(Instant::now());
+        std::iter::from_fn(|| replies.recv_timeout(time_left()).ok()).collect()
+    }
+}
+
+impl Bootstrap {
+    /// Returns whether a replica with this data contacts its peers before it opens its storage.
+    pub(crate) fn needs_peers(&self, stored: &Stored) -> bool {
+        (self.joins() && stored.directory != Directory::Log)
+            || !self.addresses_to_probe(stored).is_empty()
+    }
+
+    /// Returns the peers whose replies the decision depends on.
+    pub(crate) fn addresses_to_probe(&self, stored: &Stored) -> BTreeSet<String> {
+        let may_be_member = match stored.directory {
+            Directory::Log => false,
+            Directory::StateOnly(_) => true,
+            Directory::Empty => self.is_self_healing && (!self.joins() || stored.file.is_some()),
+        };
+        if may_be_member {
+            self.known_addresses(stored.file.as_ref())
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// Returns the addresses of all known peers. A replica that is configured to join may have been
+    /// moved to another cluster, so it uses only the configured ones.
+    pub(crate) fn known_addresses(&self, file: Option<&MemberFile>) -> BTreeSet<String> {
+        let mut addresses = BTreeSet::from_iter(self.addresses.clone());
+        if !self.joins() {
+            let former = file
+                .into_iter()
+                .flat_map(MemberFile::others)
+                .filter(|member| member.id != self.settings.id);
+            addresses.extend(former.map(|member| member.address.clone()));
+            addresses.extend(self.foreign_peers.lock().clone());
+        }
+        addresses
+    }
+
+    /// Checks that a running replica was started for the right cluster. Call it periodically while
+    /// the log is empty, and after a foreign peer has dialed. `probe` queries the given peers.
+    pub fn check_cluster(
+        &self,
+        writer: &MemberFileWriter,
+        view: impl Fn() -> OwnView,
+        probe: impl FnOnce(&BTreeSet<String>) -> Vec<PeerReply>,
+    ) -> ClusterCheck {
+        let (own, identity, file) = (view(), &writer.identity, writer.file.as_ref());
+        if own.members.instance.is_some() && !identity.initial_members.is_empty() {
+            let foreign = BTreeSet::from_iter(self.foreign_peers.lock().clone());
+            let original = original_of(&own.members, identity, &self.settings, &probe(&foreign));
+            return original.map_or(ClusterCheck::Passed, ClusterCheck::Duplicate);
+        }
+        if own.is_unused {
+            let peers = probe(&self.known_addresses(file));
+            let facts = self.facts(Directory::Empty, file, &peers);
+            // A leader may have been found during the probe.
+            if is_in_wrong_cluster(&facts, identity.cluster) && view().is_unused {
+                return ClusterCheck::WrongCluster;
+            }
+        }
+        ClusterCheck::Passed
+    }
+
+    pub(super) fn facts<'a>(
+        &'a self,
+        directory: Directory,
+        file: Option<&'a MemberFile>,
+        peers: &'a [PeerReply],
+    ) -> Facts<'a> {
+        Facts {
+            settings: &self.settings,
+            directory,
+            member_file: file.map(|file| (&file.identity, &file.members)),
+            peers,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_foreign_peer_replaces_the_least_recent_one() {
+        let peers = ForeignPeers::default();
+        for port in (0..FOREIGN_PEERS_MAX).chain([0, 99]) {
+            peers.add(format!("host:{port}"));
+        }
+        let is_known = |address: &str| peers.lock().contains(&address.to_owned());
+        assert!(is_known("host:99") && is_known("host:0") && !is_known("host:1"));
+    }
+}

@@ -1,0 +1,203 @@
+//! Drives a [`Node`] on real threads.
+//!
+//! The caller of `start` takes the steps that need no peer, so that it receives local errors. The
+//! Raft thread takes all further steps, and runs each engine.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use little_raft_engine::error::{StartError, StopReason};
+use little_raft_engine::raw::RawStateMachine;
+
+use super::command_bytes_max;
+use super::host::RealHost;
+use crate::node::{Node, Step};
+use crate::repair::{Corruption, HealError};
+use crate::replica::Replica;
+use crate::runtime::{RaftThread, Runtime, panicked};
+use crate::transport::Inbox;
+
+/// The longest backoff between two attempts at a repair.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The interval at which a waiting repair is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Driver<M: RawStateMachine> {
+    /// Declared first, so that a state machine is dropped before its factory.
+    node: Node<M>,
+    host: RealHost<M>,
+    runtime: Arc<Runtime<M>>,
+    /// The engine that the last step has started.
+    engine: Option<RaftThread<M>>,
+    /// When the current repair began to wait, and when that is logged next.
+    waiting: Option<(Instant, Instant)>,
+}
+
+impl<M: RawStateMachine> Driver<M> {
+    pub(super) fn start(mut host: RealHost<M>) -> Result<Replica<M>, StartError> {
+        // Spawn the thread first, so that a spawn failure does not leak running workers.
+        let (sender, receiver) = mpsc::sync_channel::<Self>(1);
+        let thread = thread::Builder::new().name("raft".into());
+        thread
+            .spawn(move || receiver.recv().map(Self::run))
+            .map_err(|error| StartError::Thread(error.into()))?;
+
+        let settings = &mut host.settings;
+        let message_bytes_max = settings.peers().0.max_message_bytes();
+        let runtime = settings.create_runtime(message_bytes_max);
+        let has_hosts = settings.cluster.is_none();
+        let replica = Replica::new(
+            runtime.clone(),
+            command_bytes_max(message_bytes_max),
+            has_hosts,
+        );
+        replica.serve_clients(crate::serving::answer);
+        if let Some(custom) = settings.cluster.take() {
+            settings.cluster = Some(settings.start_cluster(custom, Inbox::new(runtime.clone()))?);
+        }
+        let node = Node::new(settings.plan_bootstrap(), settings.healing.clone());
+        let mut driver = Self {
+            node,
+            host,
+            runtime,
+            engine: None,
+            waiting: None,
+        };
+        driver.start_locally()?;
+        assert!(
+            sender.send(driver).is_ok(),
+            "Raft thread should still be waiting"
+        );
+        Ok(replica)
+    }
+
+    fn start_locally(&mut self) -> Result<(), StartError> {
+        while self.engine.is_none() && self.waiting.is_none() {
+            if self.node.needs_peers() {
+                return self.host.settings.check_resources();
+            }
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Runs the replica until it has stopped permanently and released all its resources.
+    fn run(mut self) {
+        let runtime = self.runtime.clone();
+        let error = loop {
+            match catch_unwind(AssertUnwindSafe(|| self.step())) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => break error,
+                Err(panic) => break StartError::Stopped(panicked(&*panic)),
+            }
+        };
+        // The factory and a custom transport are user code, which may panic when it is dropped.
+        drop(catch_unwind(AssertUnwindSafe(|| drop(self))));
+        runtime.finish(stop_reason(&error));
+        // A removal is not a failure, whether or not the member had to run to learn of it.
+        let is_removed = matches!(error, StartError::Stopped(StopReason::Removed));
+        runtime
+            .started
+            .set(if is_removed { Ok(()) } else { Err(error) });
+    }
+
+    /// Runs the engine if there is one, and otherwise takes a step toward the next one.
+    fn step(&mut self) -> Result<(), StartError> {
+        if let Some(engine) = self.engine.take() {
+            engine.run();
+            let reason = self.stop_reason();
+            let corruption = Corruption::of(&reason).filter(|_| self.runtime.status.is_repairing());
+            self.node
+                .repair(corruption.ok_or(StartError::Stopped(reason))?);
+            self.host.before_repair();
+        }
+        self.check_stop()?;
+        let step = self.node.step(&mut self.host);
+        match step.and_then(|opened| self.host.settings.start_engine(&self.runtime, *opened)) {
+            Step::Opened(engine) => {
+                self.engine = Some(engine);
+                self.waiting = None;
+                self.runtime.started.set(Ok(()));
+            }
+            // A stop interrupts requests, so the outcome of the step is meaningless.
+            _ if self.host.settings.stopping.is_cancelled() => return self.check_stop(),
+            Step::FoundCorruption if !self.node.is_fetching() => self.host.before_repair(),
+            Step::Continue | Step::FoundCorruption | Step::Repaired => {}
+            Step::Waiting(reason) => self.back_off(reason)?,
+            Step::Abandoned(why, error) => return Err(self.abandon(why, error)),
+            Step::Failed(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn check_stop(&self) -> Result<(), StartError> {
+        if self.host.settings.stopping.is_cancelled() {
+            return Err(StartError::Stopped(self.stop_reason()));
+        }
+        Ok(())
+    }
+
+    /// Returns why the last engine has stopped, or why none could start.
+    fn stop_reason(&self) -> StopReason {
+        self.runtime
+            .status
+            .stop_reason()
+            .unwrap_or(StopReason::Requested)
+    }
+
+    /// Publishes why the repair is waiting, and sleeps until its next attempt.
+    fn back_off(&mut self, reason: String) -> Result<(), StartError> {
+        let (runtime, settings) = (&self.runtime, &self.host.settings);
+        if let (None, Some(corruption), Some(healing)) = (
+            runtime.status.stop_reason(),
+            self.node.corruption(),
+            &settings.healing,
+        ) {
+            // No engine has run, so only the member file describes the cluster.
+            if let Some(file) = healing.member_file()? {
+                runtime
+                    .status
+                    .set_cluster(file.identity.cluster, &file.members);
+            }
+            runtime.fail(corruption.stop_reason());
+            runtime.reject_queued();
+        }
+        let now = Instant::now();
+        let (began, log_at) = self.waiting.get_or_insert((now, now));
+        if now >= *log_at {
+            runtime
+                .observer
+                .warn(HealError::Waiting(reason.clone()).to_string());
+            *log_at = now + LOG_INTERVAL;
+        }
+        runtime.status.set_waiting(reason);
+        runtime.started.set(Ok(()));
+        let backoff = (began.elapsed() / 16).min(BACKOFF_MAX);
+        settings
+            .stopping
+            .wait(backoff.max(settings.timing.heartbeat));
+        Ok(())
+    }
+
+    fn abandon(&self, why: HealError, error: Option<StartError>) -> StartError {
+        match why {
+            HealError::Removed => return StartError::Stopped(StopReason::Removed),
+            HealError::Alone => {}
+            _ => tracing::error!(id = %self.host.settings.id, "cannot repair this member: {why}"),
+        }
+        error.unwrap_or_else(|| StartError::Stopped(self.stop_reason()))
+    }
+}
+
+fn stop_reason(error: &StartError) -> StopReason {
+    match error {
+        StartError::Stopped(reason) => reason.clone(),
+        _ => StopReason::StartFailed {
+            is_corrupt: matches!(error, StartError::Corrupt(_))
+                || Corruption::of_start(error).is_some(),
+            error: error.to_string().into(),
+        },
+    }
+}
