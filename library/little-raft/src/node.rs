@@ -64,6 +64,7 @@ pub struct Node<M> {
     /// The errors that were repaired since the storage was last opened. Each kind is repaired only
     /// once, so that a persistent error cannot cause an endless loop.
     repaired: Vec<Discriminant<StartError>>,
+    has_tried_locally: bool,
 }
 
 enum State<M> {
@@ -135,6 +136,7 @@ impl<M: RawStateMachine> Node<M> {
             healing,
             probe_timeout: FIRST_PROBE,
             repaired: Vec::new(),
+            has_tried_locally: false,
         }
     }
 
@@ -241,6 +243,7 @@ impl<M: RawStateMachine> Node<M> {
         let identity = replica.identity().clone();
         self.state = State::Running;
         self.repaired.clear();
+        self.has_tried_locally = false;
         Ok(Step::Opened(Box::new(Opened {
             config: Config {
                 witness: M::Kind::IS_WITNESS,
@@ -262,6 +265,10 @@ impl<M: RawStateMachine> Node<M> {
     ) -> Result<NodeStep<M>, StartError> {
         match &error {
             _ if !self.may_repair(&error) => Err(error),
+            StartError::Storage(StorageError::Corrupt(text)) if self.repair_log(&machine, text) => {
+                self.state = State::Opening(Some(machine));
+                Ok(Step::Continue)
+            }
             StartError::Corrupt(text) => {
                 let storage = host.storage();
                 let identity = storage.identity()?.ok_or_else(|| error.clone())?;
@@ -272,6 +279,28 @@ impl<M: RawStateMachine> Node<M> {
             }
             _ => Err(error),
         }
+    }
+
+    /// Returns whether the log was repaired without any peer. This is tried once per start.
+    fn repair_log(&mut self, machine: &M, cause: &str) -> bool {
+        let (Some(healing), false) = (
+            &self.healing,
+            mem::replace(&mut self.has_tried_locally, true),
+        ) else {
+            return false;
+        };
+        let (id, outcome) = (
+            self.bootstrap.settings.id,
+            healing.drop_corrupt_prefix(machine),
+        );
+        match &outcome {
+            Ok(true) => {
+                tracing::warn!(%id, "dropped corrupt entries that were already applied: {cause}")
+            }
+            Ok(false) => {}
+            Err(error) => tracing::info!(%id, %error, "cannot repair the log locally"),
+        }
+        matches!(outcome, Ok(true))
     }
 
     fn may_repair(&self, error: &StartError) -> bool {

@@ -27,6 +27,8 @@ pub struct CorruptDirectory {
     pub base: Position,
     /// The last entry before the first corruption.
     pub last: Position,
+    /// Whether the log is intact, and has every entry from the first.
+    pub is_complete: bool,
     /// The names of the log's files and subdirectories, in the order in which they must be deleted.
     /// This order ensures that a partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
@@ -54,9 +56,9 @@ impl CorruptDirectory {
         }
         let lock = lock(disk, dir)?;
         let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
-        let log = match &identity {
+        let (log, is_intact) = match &identity {
             Some(identity) => read_log(disk, dir, identity.directory_id)?,
-            None => LogState::default(),
+            None => Default::default(),
         };
         let mut names = disk.list(dir).map_err(failed)?;
         names.retain(|name| deletion_rank(name).is_some());
@@ -66,6 +68,7 @@ impl CorruptDirectory {
             hard_state: log.hard_state,
             base: log.base.position,
             last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
+            is_complete: is_intact && log.base.position.index == 0 && log.last > 0,
             names,
             _lock: Some(lock),
         })
@@ -86,10 +89,10 @@ impl CorruptDirectory {
     }
 }
 
-fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, OpenError> {
+fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<(LogState, bool), OpenError> {
     match unless_corrupt(Manifest::load(disk, dir, directory_id))? {
         Some(manifest) => readable_part(disk, dir, directory_id, manifest.listed()),
-        None => Ok(LogState::default()),
+        None => Ok(Default::default()),
     }
 }
 

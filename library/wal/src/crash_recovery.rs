@@ -19,6 +19,7 @@ use crate::segment::{
     ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, HeaderState, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, batch_bytes, segment_identity, segment_path,
 };
+use crate::suffix::Suffix;
 
 const WINDOW_BYTES: u64 = 1 << 20;
 
@@ -77,17 +78,65 @@ pub(crate) fn recover(
     read_segments(disk, dir, listed, &mut Scan::new(directory_id))
 }
 
-/// Returns the log up to the first corruption. An I/O error is propagated instead of being treated
+/// Returns the log up to the first corruption, and whether it has none. An I/O error is not treated
 /// as corruption, because the rest of the log may be intact.
 pub(crate) fn readable_part(
     disk: &dyn Disk,
     dir: &Path,
     directory_id: u64,
     listed: SegmentList,
-) -> Result<LogState, OpenError> {
+) -> Result<(LogState, bool), OpenError> {
     let mut scan = Scan::new(directory_id);
     let found = unless_corrupt(read_segments(disk, dir, listed, &mut scan))?;
-    Ok(found.map_or(scan.log, |found| found.log))
+    Ok(found.map_or((scan.log, false), |found| (found.log, true)))
+}
+
+/// Replays the records that follow the last corruption into a copy of `empty`. The end of the log
+/// is checked as in [`recover`]. Returns `None` if the log is intact, or if its end is not.
+pub(crate) fn intact_suffix(
+    disk: &dyn Disk,
+    dir: &Path,
+    directory_id: u64,
+    listed: SegmentList,
+    empty: &Suffix,
+) -> Result<Option<Suffix>, OpenError> {
+    let start = LogOffset {
+        segment: listed.first,
+        offset: 0,
+    };
+    let mut from = start;
+    while from.segment <= listed.last {
+        let mut scan = Scan {
+            skipped_bytes: from.offset,
+            suffix: Some(empty.clone()),
+            ..Scan::new(directory_id)
+        };
+        let rest = SegmentList {
+            first: from.segment,
+            ..listed
+        };
+        let Corruption { file, offset, .. } = match read_segments(disk, dir, rest, &mut scan) {
+            Ok(_) => return Ok(scan.suffix.filter(|_| from != start)),
+            Err(OpenError::Corrupt(corruption)) => corruption,
+            Err(error) => return Err(error),
+        };
+        let segment = (from.segment..=listed.last).find(|it| segment_path(dir, *it) == file);
+        let Some(segment) = segment else { break };
+        let found = LogOffset { segment, offset };
+        // Corruption at offset zero concerns the whole segment.
+        from = if offset > 0 && found >= from {
+            LogOffset {
+                offset: offset + 1,
+                ..found
+            }
+        } else {
+            LogOffset {
+                segment: segment + 1,
+                offset: 0,
+            }
+        };
+    }
+    Ok(None)
 }
 
 fn read_segments(
@@ -314,6 +363,10 @@ struct Scan {
     log: LogState,
     chain: Chain,
     directory_id: u64,
+    /// The length of the corrupt part at the start of the oldest segment.
+    skipped_bytes: u64,
+    /// Receives the records instead of `log`, if the scan may start after a corruption.
+    suffix: Option<Suffix>,
 }
 
 impl Scan {
@@ -325,6 +378,8 @@ impl Scan {
                 checksum: 0,
             },
             directory_id,
+            skipped_bytes: 0,
+            suffix: None,
         }
     }
 
@@ -346,6 +401,9 @@ impl Scan {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let mut offset = SEGMENT_HEADER_BYTES as u64;
+        if oldest && self.skipped_bytes > 0 {
+            offset = self.skip_corruption(&mut window, identity)?;
+        }
         let mut newest = None;
         while stop.is_none_or(|stop| offset < stop) {
             let Some((header, body)) = self.batch_at(&mut window, identity, offset)? else {
@@ -380,6 +438,23 @@ impl Scan {
             newest,
             torn: false,
         })
+    }
+
+    /// Continues the chain at the first batch after the corrupt part, and returns its offset.
+    fn skip_corruption(
+        &mut self,
+        window: &mut Window<'_>,
+        identity: u64,
+    ) -> Result<u64, OpenError> {
+        let from = self.skipped_bytes.next_multiple_of(ALIGNMENT as u64);
+        let Some((offset, batch)) = self.later_batch(window, identity, from)? else {
+            return Err(Corruption::new(&window.segment.path, 0, "no intact batch follows").into());
+        };
+        self.chain = Chain {
+            next: batch.number,
+            checksum: batch.previous,
+        };
+        Ok(offset)
     }
 
     /// Returns the batch at `offset` if it is intact and continues the chain.
@@ -425,7 +500,9 @@ impl Scan {
             let what = "the first batch is invalid, but was synced when the log was created";
             return Err(Corruption::new(path, offset, what).into());
         }
-        if let Some(later_batch) = self.later_batch(window, identity, offset + ALIGNMENT as u64)? {
+        if let Some((later_batch, _)) =
+            self.later_batch(window, identity, offset + ALIGNMENT as u64)?
+        {
             let path = &window.segment.path;
             let what = format!(
                 "the batch is invalid, but was synced before the batch at byte {later_batch}"
@@ -443,7 +520,7 @@ impl Scan {
         window: &mut Window<'_>,
         identity: u64,
         from: u64,
-    ) -> Result<Option<u64>, OpenError> {
+    ) -> Result<Option<(u64, BatchHeader)>, OpenError> {
         let header_bytes = BATCH_HEADER_BYTES as u64;
         let mut offset = from;
         while offset + header_bytes <= window.segment.bytes {
@@ -453,8 +530,8 @@ impl Scan {
             let count = places.len();
             for place in places {
                 let header = BatchHeader::parse(&bytes[place..], identity);
-                if header.is_some_and(|header| header.number > self.chain.next) {
-                    return Ok(Some(offset + place as u64));
+                if let Some(header) = header.filter(|it| it.number > self.chain.next) {
+                    return Ok(Some((offset + place as u64, header)));
                 }
             }
             offset += (count.max(1) * ALIGNMENT) as u64;
@@ -469,7 +546,7 @@ impl Scan {
         let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
         let first = SEGMENT_HEADER_BYTES as u64;
-        if let Some(later_batch) = self.later_batch(&mut window, identity, first)? {
+        if let Some((later_batch, _)) = self.later_batch(&mut window, identity, first)? {
             let what = format!(
                 "the start of the segment is invalid, but was synced before the batch at byte \
                  {later_batch}"
@@ -504,6 +581,10 @@ impl Scan {
     }
 
     fn apply(&mut self, record: Record, place: &BatchLocation<'_>) -> Result<(), &'static str> {
+        if let Some(suffix) = &mut self.suffix {
+            suffix.apply(record);
+            return Ok(());
+        }
         match record {
             Record::Opening(state) if place.oldest => self.log = state,
             Record::Opening(state) => {

@@ -43,8 +43,15 @@ pub(crate) fn create(
     let identity = bootstrap.unfinished();
     identity::store(disk, dir, &identity)?;
     let path = segment_path(dir, FIRST_SEGMENT);
-    make_first_segment(disk, dir, &path, options, identity.directory_id)
-        .map_err(|error| OpenError::io(&path, error))?;
+    make_first_segment(
+        disk,
+        dir,
+        identity.directory_id,
+        FIRST_SEGMENT,
+        options.first_bytes(),
+        &[],
+    )
+    .map_err(|error| OpenError::io(&path, error))?;
     let listed = SegmentList {
         first: FIRST_SEGMENT,
         last: FIRST_SEGMENT,
@@ -56,15 +63,17 @@ pub(crate) fn create(
     Ok(identity)
 }
 
-fn make_first_segment(
+/// Durably creates a segment of `bytes` bytes that starts a new chain, with `body` as its batch.
+pub(crate) fn make_first_segment(
     disk: &dyn Disk,
     dir: &Path,
-    path: &Path,
-    options: &Options,
     directory_id: u64,
+    number: u64,
+    bytes: u64,
+    body: &[u8],
 ) -> io::Result<()> {
-    let file = reserve(disk, path, options.first_bytes(), true)?;
-    let identity = segment_identity(directory_id, FIRST_SEGMENT);
+    let file = reserve(disk, &segment_path(dir, number), bytes, true)?;
+    let identity = segment_identity(directory_id, number);
     let chain = Chain {
         next: 1,
         checksum: 0,
@@ -73,10 +82,11 @@ fn make_first_segment(
         identity,
         previous_end: 0,
         chain,
-        bytes: options.first_bytes(),
+        bytes,
     };
     let mut begin = BytesMut::from(&header.to_bytes()[..]);
     begin.put_bytes(0, BATCH_HEADER_BYTES);
+    begin.put_slice(body);
     BatchHeader::write(&mut begin[SEGMENT_HEADER_BYTES..], identity, chain, true);
     file.write_at(&begin, 0)?;
     file.sync_data()?;
@@ -155,7 +165,7 @@ fn remove_leftovers(
 /// Returns an error if a segment contains data but is not listed in the manifest. Segments are
 /// listed before they are used, so an unlisted segment with data means that an update to the
 /// manifest was lost.
-fn check_unlisted(
+pub(crate) fn check_unlisted(
     disk: &dyn Disk,
     path: &Path,
     number: u64,

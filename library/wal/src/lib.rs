@@ -20,8 +20,10 @@
 //! - `snapshot.rs` stores snapshots, independently of the log.
 //! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
+//! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
 mod corrupt_dir;
+mod corrupt_prefix;
 mod crash_recovery;
 mod directory;
 mod disk;
@@ -38,6 +40,7 @@ mod recovery_plan;
 mod segment;
 mod small_file;
 mod snapshot;
+mod suffix;
 mod survivor;
 mod verify;
 mod wal;
@@ -46,6 +49,7 @@ mod wal;
 mod tests;
 
 pub use corrupt_dir::CorruptDirectory;
+pub use corrupt_prefix::drop_corrupt_prefix;
 pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Corruption, OpenError, ReadError};

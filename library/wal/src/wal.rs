@@ -25,7 +25,7 @@ use crate::segment::{
 };
 
 /// The size limit of one append, in bytes.
-const APPEND_BYTES_MAX: usize = 1 << 30;
+pub(crate) const APPEND_BYTES_MAX: usize = 1 << 30;
 /// The maximum size of the buffer that is reused between appends, in bytes.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 

@@ -1,5 +1,7 @@
 //! Self-healing: a member that has lost data restores it from the other members.
 //!
+//! - A member first uses **its own data**. It drops corrupt entries that its state already contains
+//!   (`local.rs`), and rebuilds a corrupt state from a complete log.
 //! - An **empty** member requests re-admission from the leader
 //!   (`core/src/eligibility/readmission.rs`). The member file next to its data directory shows that
 //!   it is not a new member, so it never bootstraps a cluster without the others
@@ -22,6 +24,7 @@ mod attempt;
 mod corruption;
 mod error;
 mod fetch;
+mod local;
 mod member_file;
 mod peers;
 mod quarantine;

@@ -32,8 +32,8 @@ impl Healing {
     /// Makes one attempt to move the corrupt data aside, so that the next start replaces it. `old`
     /// comes from [`inspect`](Self::inspect), and `now` is the time since the Unix epoch.
     ///
-    /// A corrupt state requires one other member that has the state. Any other corruption requires
-    /// that the cluster commits this member's demotion to learner.
+    /// A corrupt state requires a complete log, or one other member that has the state. Any other
+    /// corruption requires that the cluster commits this member's demotion to learner.
     ///
     /// # Errors
     /// Returns [`HealError::Waiting`] if the cluster cannot replace the data yet.
@@ -63,6 +63,7 @@ impl Healing {
         let log = old.names.iter().map(|name| self.log_dir.join(name));
         let mut name = format!("{DAMAGED}/{}", now.as_millis());
         let paths: Vec<PathBuf> = match corruption {
+            Corruption::State(_) if old.is_complete => state.collect(),
             Corruption::State(_) => {
                 self.find_state(&file, old.base.index, peers)?;
                 state.collect()

@@ -637,3 +637,36 @@ fn state_that_is_lost_before_readmission_is_fetched() {
     three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
     three.await_intact();
 }
+
+#[test]
+fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
+    let mut three = Three::new("local-log");
+    three.propose("the last command");
+    three.await_intact();
+    let count = outcome(three.third().read(|tally| tally.count)).unwrap();
+    stop(three.replicas.clone());
+    let (file, offset) = three.first_command();
+    crate::common::overwrite(&file, offset, b"?");
+    // A member that had lost its vote could not form a quorum with only one other member.
+    three.replicas = vec![three.start(3).unwrap(), three.start(1).unwrap()];
+    assert_eq!(
+        until("a read", || outcome(three.replicas[0].read(|it| it.count))
+            .ok()),
+        count
+    );
+}
+
+#[test]
+fn corrupt_state_is_rebuilt_from_a_complete_log_without_peers() {
+    let mut three = Three::new("local-state");
+    three.propose("the last command");
+    three.await_intact();
+    stop(three.replicas.clone());
+    *three.probe.open_error.lock().unwrap() = Some(StorageError::Corrupt("bad page".into()));
+    three.replicas = vec![three.start(3).unwrap()];
+    until("the log is replayed", || {
+        outcome(three.replicas[0].read_stale(|it| it.count))
+            .ok()
+            .filter(|it| it.value > 0)
+    });
+}

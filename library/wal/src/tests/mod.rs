@@ -1,6 +1,7 @@
 //! Tests of the log on a simulated disk with fault injection.
 
 mod basic;
+mod corrupt_prefix;
 mod crash;
 mod disk;
 mod faults;

@@ -12,7 +12,7 @@ use crate::segment::segment_path;
 use crate::{CorruptSegment, OpenError, SnapshotStore, Wal};
 
 /// Returns a log with `count` appends of three entries each.
-fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
+pub(super) fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let writes: Vec<_> = (0..count).map(|at| write(3 * at + 1, 3, 1)).collect();
@@ -24,11 +24,11 @@ fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
     (disk, wal, writes)
 }
 
-fn segment(number: u64) -> PathBuf {
+pub(super) fn segment(number: u64) -> PathBuf {
     segment_path(Path::new(DIR), number)
 }
 
-fn flip(disk: &TestDisk, path: &Path, offset: usize) {
+pub(super) fn flip(disk: &TestDisk, path: &Path, offset: usize) {
     let mut bytes = disk.bytes(path);
     bytes[offset] ^= 1;
     disk.set_bytes(path, bytes);

@@ -55,6 +55,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.maybe_fail_power(id);
         self.prepare_directory(id);
         let host = &self.hosts[&id];
+        host.durable.allow_compaction(self.is_corrupted(id));
         let step = node.advance(&SimHost {
             peers: self.peers_of(id),
             disk: &host.disk,

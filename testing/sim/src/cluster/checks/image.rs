@@ -174,6 +174,11 @@ impl Durable {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Sets whether the next startup may drop corrupt entries.
+    pub(in crate::cluster) fn allow_compaction(&self, is_allowed: bool) {
+        self.kept().may_compact = is_allowed;
+    }
+
     /// Clears the expected content, because the disk was replaced or modified by the operator.
     pub(in crate::cluster) fn forget(&self) {
         *self.kept() = ExpectedContent::default();

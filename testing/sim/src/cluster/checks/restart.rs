@@ -15,6 +15,8 @@ pub(super) struct ExpectedContent {
     /// Whether the directory has been opened before. A directory that has never been opened is
     /// empty.
     pub(super) is_known: bool,
+    /// Whether a file is corrupt, in which case startup may compact the log.
+    pub(super) may_compact: bool,
     /// The writes of the append in progress.
     unfinished: Vec<Write>,
     /// All entries ever appended. Two entries at the same position are equal (Raft §5.3).
@@ -80,7 +82,12 @@ impl ExpectedContent {
             }
         }
         let mut unfinished = self.unfinished.iter();
-        while log != *found {
+        let is_compacted = |log: &LogImage| {
+            let mut compacted = log.clone();
+            compacted.begin_at(&found.base);
+            self.may_compact && log.term_at(base.index) == Some(base.term) && compacted == *found
+        };
+        while log != *found && !is_compacted(&log) {
             let Some(write) = unfinished.next() else {
                 return false;
             };

@@ -1,0 +1,98 @@
+//! Tests of corrupt entries that are dropped while the log is closed.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use little_raft_core::{Restored, Write};
+
+use super::disk::TestDisk;
+use super::harness::*;
+use super::verify::{flip, log_of, segment};
+use crate::{OpenError, drop_corrupt_prefix};
+
+const APPLIED: u64 = 35;
+
+/// Returns a log that ends with a truncation and a vote, and its contents after the compaction.
+fn closed_log() -> (Arc<TestDisk>, Restored) {
+    let (disk, mut wal, mut writes) = log_of(14);
+    for write in [write(40, 2, 2), write(40, 0, 3)] {
+        wal.append(&[&write]).unwrap();
+        writes.push(write);
+    }
+    wal.checkpoint().unwrap();
+    writes.push(Write {
+        base: write_with_base(APPLIED, 1).base,
+        ..write(40, 0, 3)
+    });
+    (disk.after_kill(), model(&writes))
+}
+
+fn compact(disk: &TestDisk, index: u64, term: u64) -> Result<bool, OpenError> {
+    let state = write_with_base(index, term).base.unwrap();
+    drop_corrupt_prefix(disk, Path::new(DIR), bootstrap().directory_id, &state)
+}
+
+#[test]
+fn vote_and_later_entries_are_never_lost() {
+    let (intact, expected) = closed_log();
+    let (mut dropped, mut rejected) = (0, 0);
+    for path in intact
+        .paths()
+        .iter()
+        .filter(|it| it.extension().is_some_and(|it| it == "log"))
+    {
+        for offset in (0..intact.bytes(path).len()).step_by(3) {
+            let disk = intact.after_kill();
+            flip(&disk, &segment(1), 200);
+            flip(&disk, path, offset);
+            match compact(&disk, APPLIED, 1) {
+                Ok(true) => {
+                    dropped += 1;
+                    assert_eq!(
+                        open(&disk).unwrap().1.restored,
+                        expected,
+                        "{path:?} at {offset}"
+                    );
+                }
+                Ok(false) => {
+                    rejected += 1;
+                    assert_ne!(*path, segment(1), "byte {offset} precedes the state");
+                }
+                Err(error) => assert!(error.to_string().contains("format version"), "{error}"),
+            }
+        }
+    }
+    assert!(dropped > 500 && rejected > 100, "{dropped}, {rejected}");
+}
+
+#[test]
+fn state_must_be_in_the_intact_part_of_a_corrupt_log() {
+    let (disk, _) = closed_log();
+    assert!(!compact(&disk, APPLIED, 1).unwrap());
+    disk.lose_file(&segment(1));
+    for (index, term) in [(2, 1), (APPLIED, 2), (42, 1), (50, 2)] {
+        assert!(!compact(&disk, index, term).unwrap(), "{index}@{term}");
+    }
+    assert!(compact(&disk, APPLIED, 1).unwrap());
+}
+
+#[test]
+fn interrupted_compaction_is_repeated() {
+    let (corrupt, expected) = closed_log();
+    flip(&corrupt, &segment(1), 200);
+    for bytes in (0..).step_by(61) {
+        let disk = corrupt.after_kill();
+        disk.cut_power_after(bytes);
+        let is_complete = compact(&disk, APPLIED, 1).is_ok();
+        let disk = disk.after_tear(bytes);
+        compact(&disk, APPLIED, 1).unwrap();
+        assert_eq!(
+            open(&disk).unwrap().1.restored,
+            expected,
+            "after {bytes} bytes"
+        );
+        if is_complete {
+            break;
+        }
+    }
+}
