@@ -5,7 +5,7 @@ use little_raft_engine::raw::Kind;
 
 use super::Builder;
 use crate::members::is_host_and_port;
-use little_raft_engine::error::StartError;
+use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::identity::canonical_address;
 use little_raft_engine::raw::RawStateMachine;
 
@@ -58,7 +58,12 @@ impl<M: RawStateMachine> Builder<M> {
                 .map_err(|error| StartError::Cluster(error.into()))?;
         }
         if !self.has_custom_storage {
-            super::state_dir::create(&self.chosen_data_dir())?;
+            let dir = self.chosen_data_dir();
+            if !dir.is_dir() {
+                // The cluster may still reject the replica, which must leave nothing behind.
+                super::state_dir::create(&dir)?;
+                std::fs::remove_dir(&dir).map_err(StorageError::from)?;
+            }
         }
         Ok(())
     }
