@@ -14,7 +14,7 @@ use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster,
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{log_dir, store_file};
-use crate::store::{Store, StoreError};
+use crate::store::{Salvage, Store, StoreError};
 
 /// Recover a cluster from one surviving member. Without --accept-data-loss, only print what would
 /// happen.
@@ -27,6 +27,10 @@ pub struct RecoverArgs {
     /// members cannot rejoin.
     #[arg(long)]
     pub accept_data_loss: bool,
+    /// List the corrupt records in the store, and remove them in the recovery. A key whose newest
+    /// record is removed reverts to its previous state.
+    #[arg(long)]
+    pub salvage: bool,
     /// The revision bump.
     #[command(flatten)]
     pub bump: Bump,
@@ -87,31 +91,56 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
     if survivor.membership.is_witness(replica) {
         return Err(little_raft_tools::RecoverError::Witness { replica, dir: log }.into());
     }
+    let file = store_file(&args.data_dir);
+    let salvage = (args.salvage && file.exists())
+        .then(|| Salvage::open(&file))
+        .transpose()?;
+    for (revision, key) in salvage.iter().flat_map(|it| &it.corrupt) {
+        writeln!(
+            out,
+            "corrupt record: key \"{}\" at revision {}",
+            key.escape_ascii(),
+            revision.main
+        )?;
+    }
     if !args.accept_data_loss {
         out.write_all(consequences(&survivor, args).as_bytes())?;
         return Ok(());
     }
-    let recovered = recover(args, &log)?;
+    // The store stays open, and therefore locked, until the recovery is complete.
+    let recovered = if let Some(salvage) = salvage {
+        // Remove the records last, so that a crash cannot leave an incomplete store in the old cluster.
+        let recovered = recover(
+            args,
+            &log,
+            salvage.point.position,
+            salvage.point.revision.unsigned_abs(),
+        )?;
+        salvage.finish()?;
+        recovered
+    } else if file.exists() {
+        let store = Store::open(&file)?;
+        recover(args, &log, store.durable().0, store.revision())?
+    } else {
+        recover(args, &log, Position::default(), 0)?
+    };
     out.write_all(done(&recovered, &args.data_dir).as_bytes())?;
     Ok(())
 }
 
-/// Recovers the cluster. The store is kept open until the recovery is complete, so that its file
-/// stays locked.
-fn recover(args: &RecoverArgs, log: &Path) -> Result<Recovered, RecoverError> {
-    let file = store_file(&args.data_dir);
-    // Open the store only if its file exists, because `Store::open` would create the file. A member
-    // without a store replays its log from the start.
-    let store = file.exists().then(|| Store::open(&file)).transpose()?;
-    let durable = store.as_ref().map(DurableStateMachine::durable);
-    let at = durable.map_or(Position::default(), |(position, _)| position);
+/// Recovers the cluster, given the store's position and its `own` revision.
+fn recover(
+    args: &RecoverArgs,
+    log: &Path,
+    at: Position,
+    own: u64,
+) -> Result<Recovered, RecoverError> {
     let _sign = progress::busy("recovering");
     let (mut recovery, mut bump) = (
         Recovery::accept_data_loss().machine_at(at),
         args.bump.bump_revision,
     );
     if let Some(url) = &args.archive_url {
-        let own = store.as_ref().map_or(0, Store::revision);
         let Branch { id, revision } = args.key.open(url)?.create_timeline(own, bump)?;
         (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
     }
@@ -138,6 +167,7 @@ fn further_flags(args: &RecoverArgs) -> String {
     let bump = Some(args.bump.bump_revision).filter(|amount| *amount != bump::BUMP);
     let key_file = args.key.archive_key_file.as_ref();
     let flags = [
+        args.salvage.then(|| " --salvage".to_owned()),
         bump.map(|amount| format!(" --bump-revision {amount}")),
         args.archive_url
             .as_ref()

@@ -92,7 +92,21 @@ impl<M: RawStateMachine> Engine<M> {
         }
         let election = self.effective_timeout_nanos();
         let sender = &mut self.snapshot_sender;
-        sender.handle_snapshot_read(now.monotonic, election, to, reading);
+        if !sender.handle_snapshot_read(now.monotonic, election, to, reading) {
+            return;
+        }
+        // Only a leader sends snapshots. Rotate by id, so that an intact voter is eventually tried.
+        let (raft, own) = (&self.raft, self.raft.config().id);
+        let successor = raft
+            .followers()
+            .filter(|it| {
+                raft.membership().may_lead(it.id) && it.needs_snapshot.is_none() && !it.is_stalled
+            })
+            .map(|it| it.id)
+            .min_by_key(|id| (*id < own, *id));
+        if successor.is_some() {
+            self.raft.step(now, Input::TransferLeadership(successor));
+        }
     }
 
     /// Advances the snapshot transfers to followers.

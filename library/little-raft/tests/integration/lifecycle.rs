@@ -41,6 +41,7 @@ struct Probe {
     /// The error that the next call to the factory returns.
     open_error: Mutex<Option<StorageError>>,
     has_no_digest: AtomicBool,
+    fails_snapshots: AtomicBool,
     opened: AtomicU64,
     dropped: AtomicU64,
 }
@@ -130,6 +131,9 @@ impl RawStateMachine for Tally {
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
+        if self.probe.fails_snapshots.load(Ordering::SeqCst) {
+            return Err(corrupt());
+        }
         Ok(self.count.to_le_bytes().to_vec())
     }
 
@@ -202,6 +206,8 @@ impl Three {
         let builder = Replica::builder(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
+            .held_log_max(0)
+            .options(|options| options.retained_entries = Some(100))
             .timing(timing());
         (self.adjust)(id, builder)
             .start_durable(move |dir| Tally::open(dir, &probe))
@@ -256,9 +262,22 @@ impl Three {
         repair.expect("status should show the repair").cause
     }
 
+    /// Compacts the log of the third replica, so that it cannot rebuild its state.
+    fn compact(&self) {
+        until("the log is compacted", || {
+            Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
+                .into_iter()
+                .for_each(|it| drop(outcome(it)));
+            outcome(self.third().export_entries(1, 1))
+                .err()
+                .filter(|it| matches!(it, ReadError::Compacted { .. }))
+        });
+    }
+
     /// Starts a repair that cannot complete during the test, because the other replicas are
     /// stopped.
     fn begin_blocked_repair(&self) {
+        self.compact();
         stop(self.replicas[..2].to_vec());
         self.third().report_corruption(|_| Some("bad page".into()));
         outcome(self.third().status_when(|status| status.repair.is_some()))
@@ -669,4 +688,22 @@ fn corrupt_state_is_rebuilt_from_a_complete_log_without_peers() {
             .ok()
             .filter(|it| it.value > 0)
     });
+}
+
+#[test]
+fn leader_with_an_unreadable_state_lets_another_member_send_it() {
+    let mut three = Three::new("other-source");
+    three.compact();
+    until("the third replica leads", || {
+        for replica in &three.replicas {
+            let _only_the_leader_can = outcome(replica.transfer_leadership(Some(ReplicaId(3))));
+        }
+        (three.third().status().state == State::Leader).then_some(())
+    });
+    three.probe.fails_snapshots.store(true, Ordering::SeqCst);
+    stop([three.replicas[0].clone()]);
+    fs::remove_dir_all(three.dir.0.join("1")).unwrap();
+    three.replicas[0] = three.start(1).unwrap();
+    three.await_intact();
+    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 1);
 }

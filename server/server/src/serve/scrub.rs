@@ -31,10 +31,14 @@ pub(super) async fn run(
 ) {
     // Wait half an interval so that this scrub does not coincide with the library's log scrub,
     // which runs at the end of each interval.
-    sleep(interval / 2).await;
+    let mut delay = interval / 2;
     let error = loop {
+        tokio::select! {
+            () = sleep(delay) => {}
+            () = reader.suspected() => {}
+        }
         match scrub(&reader).await {
-            Ok(()) => sleep(interval).await,
+            Ok(()) => delay = interval,
             Err(error) => break error,
         }
     };

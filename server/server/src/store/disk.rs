@@ -35,6 +35,9 @@ const SUM: &str = "sum";
 /// laptop.
 pub const CACHE_BYTES: usize = 128 << 20;
 
+/// The revision of a corrupt record, and its key, which may be corrupt too.
+pub type CorruptRecord = (Revision, Vec<u8>);
+
 /// The database file.
 #[derive(Debug)]
 pub struct Disk {
@@ -254,8 +257,13 @@ impl Disk {
         self.view_with(self.health.clone())
     }
 
-    /// Returns a view whose errors are recorded in `health`, instead of failing the store.
-    pub(super) fn view_with(&self, health: Arc<Health>) -> Result<DiskView, StoreError> {
+    /// Returns a view whose errors do not fail the store. It suits a reader of all records, which may
+    /// find corruption in one that no request needs.
+    pub(super) fn isolated_view(&self) -> Result<DiskView, StoreError> {
+        self.view_with(self.health.isolated())
+    }
+
+    fn view_with(&self, health: Arc<Health>) -> Result<DiskView, StoreError> {
         let database = self.database();
         let before = self.before();
         let open = || match &*before {
@@ -392,6 +400,23 @@ impl DiskView {
         }
     }
 
+    /// Returns the corrupt records with their unverified keys, and the checksum of the others.
+    pub(super) fn find_corrupt(&self) -> Result<(Vec<CorruptRecord>, Sum), StoreError> {
+        self.health.attempt("read", || {
+            let (mut corrupt, mut intact) = (Vec::new(), Sum::default());
+            for entry in self.records.iter()? {
+                let (key, stored) = entry?;
+                let ((main, sub), stored) = (key.value(), stored.value());
+                let revision = Revision { main, sub };
+                match Record::decode(revision, stored) {
+                    Some(_) => intact.add(stored),
+                    None => corrupt.push((revision, Record::unverified_key(stored).to_vec())),
+                }
+            }
+            Ok((corrupt, intact))
+        })
+    }
+
     /// Iterates over all records, oldest first, verifying each.
     ///
     /// # Errors
@@ -483,6 +508,11 @@ impl DiskWrite {
     /// Returns the checksum of all records, including the changes so far.
     pub fn sum(&self) -> Sum {
         self.sum.get()
+    }
+
+    /// Replaces the checksum, after corrupt records have been removed.
+    pub(super) fn set_sum(&self, sum: Sum) {
+        self.sum.set(sum);
     }
 
     fn change<T>(

@@ -95,7 +95,7 @@ pub enum StoreError {
         "the store {path} is corrupt: {what}; if a majority of the other members is up, \
          self-healing repairs the store, or you can remove this member, move its data directory \
          aside and add the member again; otherwise, keep all data directories and recover the \
-         cluster or restore a backup"
+         cluster or restore a backup (`recover --salvage` keeps the intact records)"
     )]
     Corrupt {
         /// The file.

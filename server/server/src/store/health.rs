@@ -19,6 +19,8 @@ pub struct Health {
     /// The first failure, which is permanent.
     failure: OnceLock<StoreError>,
     failed: Notify,
+    /// Notified when an [isolated](Self::isolated) reader fails, so that the store is scrubbed.
+    pub suspected: Arc<Notify>,
     /// The commit latency histogram.
     pub commit_seconds: Histogram,
 }
@@ -38,7 +40,19 @@ impl Health {
             path: path.to_owned(),
             failure: OnceLock::new(),
             failed: Notify::new(),
+            suspected: Arc::default(),
             commit_seconds: commit_seconds(),
+        })
+    }
+
+    /// Returns the state for a reader whose failure leaves the store usable.
+    pub fn isolated(&self) -> Arc<Self> {
+        Arc::new(Self {
+            path: self.path.clone(),
+            failure: self.failure.clone(),
+            failed: Notify::new(),
+            suspected: self.suspected.clone(),
+            commit_seconds: self.commit_seconds.clone(),
         })
     }
 
@@ -64,6 +78,7 @@ impl Health {
         // Keep only the first failure, because it may be the cause of later failures.
         let _ = self.failure.set(error.clone());
         self.failed.notify_waiters();
+        self.suspected.notify_one();
         error
     }
 

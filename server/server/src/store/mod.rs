@@ -33,6 +33,7 @@ mod range_stream;
 mod record;
 mod registry;
 mod restore;
+mod salvage;
 mod scans;
 mod scrub;
 mod shrink;
@@ -78,6 +79,7 @@ pub use range::Page;
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
 pub use registry::{Attributes, Registry};
+pub use salvage::Salvage;
 pub use snapshot::{SnapshotReader, StoreView, Summary, summary};
 pub use span::{Edge, one_key, span};
 
@@ -337,7 +339,7 @@ impl RawStateMachine for Store {
 
     fn snapshot(&self) -> io::Result<StoreView> {
         let state = self.shared().read();
-        let view = self.shared().disk.view()?;
+        let view = self.shared().disk.isolated_view()?;
         Ok(StoreView::new(&state, view))
     }
 
@@ -491,7 +493,7 @@ impl Reader {
     /// Returns an error if the store cannot be read.
     pub fn view(&self) -> io::Result<StoreView> {
         let state = self.shared.read();
-        let view = self.shared.disk.view()?;
+        let view = self.shared.disk.isolated_view()?;
         Ok(StoreView::committed(&state, view))
     }
 

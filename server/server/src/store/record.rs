@@ -102,6 +102,16 @@ impl Record {
         out[start..start + 4].copy_from_slice(&checksum.to_le_bytes());
     }
 
+    /// Returns the key of an encoded record without verifying it, or nothing if its length is invalid.
+    pub(super) fn unverified_key(stored: &[u8]) -> &[u8] {
+        let parts = stored
+            .get(HEADER_BYTES - 4..)
+            .and_then(<[u8]>::split_first_chunk);
+        parts
+            .and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize))
+            .unwrap_or_default()
+    }
+
     /// Decodes the output of [`encode`](Self::encode). Returns `None` if the input is invalid or
     /// belongs to a different revision.
     pub fn decode(revision: Revision, stored: &[u8]) -> Option<Self> {

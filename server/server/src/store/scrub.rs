@@ -4,7 +4,6 @@ use little_raft::internals::drop_from_page_cache;
 
 use super::Reader;
 use super::error::StoreError;
-use super::health::Health;
 use super::record::{HEADER_BYTES, Revision};
 use crate::data_dir::log_dir;
 
@@ -45,7 +44,7 @@ impl Reader {
         if from == Revision::default() {
             drop_from_page_cache(&disk.health().path);
         }
-        let (view, mut read) = (disk.view_with(Health::of(&disk.health().path))?, 0);
+        let (view, mut read) = (disk.isolated_view()?, 0);
         for stored in view.records_from(from)? {
             let (revision, record) = stored?;
             read += HEADER_BYTES + record.key.len() + record.value.len();
@@ -54,6 +53,11 @@ impl Reader {
             }
         }
         Ok(None)
+    }
+
+    /// Waits until a snapshot or a backup has failed to read a record.
+    pub async fn suspected(&self) {
+        self.shared.disk.health().suspected.notified().await;
     }
 
     /// Marks the store as failed.

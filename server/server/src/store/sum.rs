@@ -10,6 +10,11 @@ pub struct Sum {
 }
 
 impl Sum {
+    /// Returns the number of records.
+    pub fn count(self) -> u64 {
+        self.records
+    }
+
     /// Adds an encoded record.
     pub fn add(&mut self, stored: &[u8]) {
         self.records = self.records.wrapping_add(1);

@@ -28,6 +28,10 @@ use crate::snapshots::source::ChunkReader;
 /// How long a snapshot is kept for a follower that has become unreachable or has left the cluster,
 /// in nanoseconds. The transfer can resume if the follower reconnects within this time.
 const KEPT: u64 = 60_000_000_000;
+/// The number of unreadable snapshots after which another replica takes over.
+const READ_ATTEMPTS: u32 = 3;
+/// How often the backoff after an unreadable snapshot doubles, from one election timeout.
+const BACKOFF_DOUBLINGS: u32 = 4;
 
 /// The state of all outgoing snapshot transfers. The caller supplies the time and performs the
 /// reads.
@@ -53,6 +57,8 @@ struct Recipient {
     /// When a probe or the search for a snapshot is due, if at all.
     due: Option<u64>,
     stored: StoredBytes,
+    /// The number of unreadable snapshots since the follower last received one.
+    failed_reads: u32,
 }
 
 /// How much of the latest snapshot a follower has stored.
@@ -167,16 +173,17 @@ impl SnapshotSender {
         deadlines.min()
     }
 
-    /// Handles the result of a read for this follower.
+    /// Handles the result of a read for this follower. Returns `true` if reads keep failing, so that
+    /// the follower needs another source.
     pub fn handle_snapshot_read(
         &mut self,
         now: u64,
         election: u64,
         to: ReplicaId,
         reading: SnapshotRead,
-    ) {
+    ) -> bool {
         let Some(recipient) = self.recipients.get_mut(&to) else {
-            return;
+            return false;
         };
         match reading {
             SnapshotRead::Found(reader) => {
@@ -189,8 +196,16 @@ impl SnapshotSender {
                 }
             }
             // Back off, because an immediate retry would probably fail too.
-            SnapshotRead::Failed => recipient.end(true, now + election),
+            SnapshotRead::Failed => {
+                recipient.end(
+                    true,
+                    now + (election << recipient.failed_reads.min(BACKOFF_DOUBLINGS)),
+                );
+                recipient.failed_reads = recipient.failed_reads.saturating_add(1);
+                return recipient.failed_reads % READ_ATTEMPTS == 0;
+            }
         }
+        false
     }
 
     /// Handles a follower's reply. Returns whether the follower has installed the snapshot.
@@ -223,7 +238,10 @@ impl SnapshotSender {
             }
             // Give the follower time to report its new log position before starting another
             // snapshot.
-            SnapshotOutcome::Received => recipient.end(false, now + election),
+            SnapshotOutcome::Received => {
+                recipient.failed_reads = 0;
+                recipient.end(false, now + election);
+            }
             SnapshotOutcome::Rejected => recipient.end(true, now + 10 * election),
         }
         reply.outcome == SnapshotOutcome::Received

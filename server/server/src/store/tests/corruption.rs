@@ -321,3 +321,41 @@ fn compaction_detects_a_missing_record() {
     let error = driven.store.flush().unwrap_err().to_string();
     assert!(error.contains("revision 2.0 is missing"), "{error}");
 }
+
+#[test]
+fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
+    use little_raft::raw::Snapshot as _;
+
+    let file = File::default();
+    let mut driven = TestStore::new(open(&file).unwrap());
+    // The values are large enough to have pages of their own.
+    for value in ["overwritten", "current"] {
+        driven.apply(put("key", &value.repeat(1000))).unwrap();
+    }
+    driven.store.flush().unwrap();
+    let expected = contents(&driven.reader(), 0).unwrap();
+    let at = file.bytes().windows(11).position(|it| it == b"overwritten");
+    Corruption::Bit(8 * at.unwrap()).strike(&file);
+    for view in [driven.store.snapshot(), driven.reader().view()] {
+        assert_names_the_file(&view.unwrap().write_to(&mut io::sink()).unwrap_err());
+    }
+    assert_eq!(contents(&driven.reader(), 0).unwrap(), expected);
+
+    drop(driven);
+    let dir = std::env::temp_dir().join(format!("little-raft-salvage-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
+    let path = dir.join("store");
+    std::fs::write(&path, &*file.bytes()).unwrap();
+    assert!(Store::open(&path).is_err());
+    let salvage = crate::store::Salvage::open(&path).unwrap();
+    assert_eq!(
+        salvage.corrupt,
+        [(Revision { main: 2, sub: 0 }, b"key".to_vec())]
+    );
+    salvage.finish().unwrap();
+    assert_eq!(
+        contents(&Store::open(&path).unwrap().reader(), 0).unwrap(),
+        expected
+    );
+    std::fs::remove_dir_all(dir).unwrap();
+}
