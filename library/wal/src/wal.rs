@@ -126,8 +126,11 @@ impl Wal {
         disk.create_dir(dir)
             .map_err(|error| OpenError::io(dir, error))?;
         let lock = lock(&*disk, dir)?;
-        let (mut identity, plan) = match identity::load(&*disk, dir)? {
+        let (mut identity, plan, manifest) = match identity::load(&*disk, dir)? {
             Some(recorded) if recorded.incarnation > 0 => {
+                // An interrupted repair has moved the manifest aside, and perhaps also the plan
+                // that the settings need. That is corruption, so check the settings last.
+                let manifest = Manifest::load(&*disk, dir, recorded.directory_id)?;
                 let plan = Plan::load(&*disk, dir, &recorded)?;
                 let identity = match &plan {
                     Some(plan) => plan.new_identity(recorded),
@@ -135,16 +138,17 @@ impl Wal {
                 };
                 let former = plan.as_ref().map(|plan| &plan.former);
                 bootstrap.check(&identity, former, dir)?;
-                (identity, plan)
+                (identity, plan, manifest)
             }
             unfinished => {
                 if let Some(recorded) = &unfinished {
                     Plan::check_absent(&*disk, dir, recorded)?;
                 }
-                (create(&*disk, dir, &options, bootstrap)?, None)
+                let identity = create(&*disk, dir, &options, bootstrap)?;
+                let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
+                (identity, None, manifest)
             }
         };
-        let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
         let found = recover(&*disk, dir, identity.directory_id, manifest.listed())?;
         let newest_batch = found
             .newest_batch

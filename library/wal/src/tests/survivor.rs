@@ -346,6 +346,26 @@ fn corrupt_newer_or_foreign_plan_is_rejected() {
     );
 }
 
+/// A repair moves the files aside one by one. The settings of a recovered directory may predate the
+/// recovery, and must not prevent the next start from continuing that repair.
+#[test]
+fn partly_moved_directory_is_corrupt_despite_former_settings() {
+    let disk = written();
+    recover(&disk).expect("recovery should succeed");
+    drop(open(&disk).expect("opens"));
+    let names = crate::CorruptDirectory::read(&*disk, DIR.as_ref())
+        .unwrap()
+        .names;
+    for name in &names[..names.len() - 1] {
+        let path = Path::new(DIR).join(name);
+        if disk.paths().contains(&path) {
+            disk.lose_file(&path);
+        }
+        let error = open(&disk).map(drop).expect_err("the log is incomplete");
+        assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}");
+    }
+}
+
 /// Corruption can destroy the newest batch before a checkpoint covers it. The recovery then cannot
 /// be completed, and the log must be reported as corrupt.
 #[test]
