@@ -167,10 +167,12 @@ async fn act(
     let Some(which) = seat(&replica) else {
         return answer(unknown(&replica));
     };
+    // The election may be over before the action returns, and must appear after its cause.
+    let time = now();
     let done = stage.act(deed, which);
     if let Ok(text) = &done {
         lock(&stage.user_events).push(PageEvent {
-            time: now(),
+            time,
             kind: Kind::Remark,
             is_cause: matches!(deed, Action::Kill | Action::Pause | Action::CutOff),
             text: text.clone(),
