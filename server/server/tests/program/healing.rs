@@ -404,7 +404,10 @@ fn unrepairable_corruption_exits_with_code_3() {
 
 #[test]
 fn signal_interrupts_a_repair() {
-    let mut three = three(&[]);
+    let mut three = three(&["--snapshot-count=1"]);
+    // With a complete log, the member would rebuild its store without its peers.
+    shorten_logs(&mut three);
+    soon(&three[2].client_url, &["get", "key"]);
     three[0].kill();
     three[1].kill();
     fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");

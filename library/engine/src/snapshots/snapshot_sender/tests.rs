@@ -271,7 +271,7 @@ fn unreadable_snapshot_is_retried_after_backoff() {
     assert_eq!(leader.run_after(ELECTION - 1), "");
     assert_eq!(leader.run_after(1), "find 9 except 9@1");
     leader.read(SnapshotRead::Failed);
-    assert_eq!(leader.run_after(ELECTION - 1), "");
+    assert_eq!(leader.run_after(2 * ELECTION - 1), "");
     assert_eq!(leader.run_after(1), "find 9");
 }
 
