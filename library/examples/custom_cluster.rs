@@ -3,8 +3,7 @@
 //! It omits the optional `Cluster::request`, which joining, `Client` and repair need.
 mod common;
 
-use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
@@ -12,13 +11,12 @@ use std::time::Duration;
 use std::{error, io};
 
 use common::Counter;
-use little_raft::cluster::{Codec, Inbox, Message, ReplicaId};
+use little_raft::cluster::{Codec, Inbox, Message};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
 
 struct Udp {
     socket: UdpSocket,
-    peers: BTreeMap<ReplicaId, SocketAddr>,
     sent: AtomicU64,
     closed: Arc<AtomicBool>,
     receiver: Option<JoinHandle<()>>,
@@ -43,11 +41,11 @@ impl Cluster for Udp {
         Ok(())
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, address: &str, message: Box<Message>) {
         let is_dropped = self.sent.fetch_add(1, Ordering::Relaxed) % 10 == 9;
-        if let Some(peer) = self.peers.get(&to).filter(|_| !is_dropped) {
+        if !is_dropped {
             // A failed send is just another lost message, which the library retransmits.
-            let _ = self.socket.send_to(&message.to_bytes(), peer);
+            let _ = self.socket.send_to(&message.to_bytes(), address);
         }
     }
 
@@ -68,21 +66,20 @@ impl Drop for Udp {
 fn main() -> Result<(), Box<dyn error::Error>> {
     let bind = || UdpSocket::bind("127.0.0.1:0");
     let sockets = [bind()?, bind()?, bind()?];
-    let mut peers = BTreeMap::new();
-    for (id, socket) in (1..).map(ReplicaId).zip(&sockets) {
-        peers.insert(id, socket.local_addr()?);
+    let mut members = Vec::new();
+    for (id, socket) in (1..).zip(&sockets) {
+        members.push((id, socket.local_addr()?.to_string()));
     }
     let mut replicas = Vec::new();
-    for (&id, socket) in peers.keys().zip(sockets) {
+    for (id, socket) in (1..).zip(sockets) {
         let udp = Udp {
             socket,
-            peers: peers.clone(),
             sent: AtomicU64::new(0),
             closed: Arc::default(),
             receiver: None,
         };
         let replica = Replica::builder(id)
-            .members(peers.iter().map(|(id, address)| (*id, address.to_string())))
+            .members(members.clone())
             .storage(MemoryStorage::new())
             .cluster(udp)
             .start(Counter::default)?;

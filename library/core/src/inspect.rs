@@ -1,12 +1,13 @@
 //! Accessors, state fingerprinting and invariant checks.
 
+use alloc::boxed::Box;
 use alloc::vec;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use crate::eligibility::MemberStatus;
 use crate::estimator::Estimator;
-use crate::message::VoteKind;
+use crate::message::{Body, Message, VoteKind};
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
 use crate::{Config, InstanceId, Membership, Now, Outputs, Position, ReplicaId, Role, State};
@@ -35,6 +36,11 @@ impl Raft {
     /// Returns the configuration, with the current timeouts.
     pub fn config(&self) -> &Config {
         &self.common.config
+    }
+
+    /// Wraps `body` in this replica's envelope, for a message that the caller sends by itself.
+    pub fn message(&self, to: ReplicaId, body: Body) -> Box<Message> {
+        self.common.message(self.common.term, to, body)
     }
 
     /// Returns the effective election timeout, which is at least the configured one.

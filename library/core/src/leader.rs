@@ -123,12 +123,14 @@ impl Leader {
             // `rollback.rs` handles a second leader, and the leader never needs a snapshot.
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
+            Body::Stopped => {}
             // Replies to requests that were sent before this replica became leader.
             Body::RequestVoteReply(_) | Body::ForwardRejected(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
+            Body::Ping(_) | Body::Pong(..) => {}
         }
     }
 

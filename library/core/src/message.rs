@@ -2,7 +2,9 @@
 //! envelope.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use bytes::Bytes;
 
@@ -114,6 +116,29 @@ pub enum Body {
     ReleaseEntries(u64),
     /// Notifies the recipient that its cluster is a duplicate of the given replica's cluster.
     Duplicate(ReplicaId),
+    /// Notifies the recipient that its leader has stopped, for example to repair its data.
+    Stopped,
+    /// Checks which replica listens at an address. The engine handles it instead of the algorithm.
+    Ping(Box<Ping>),
+    /// The reply to [`Body::Ping`], and the addresses of the members that the sender was missing.
+    Pong(Box<Ping>, Vec<(ReplicaId, String)>),
+}
+
+/// A request that any replica answers, even one of another cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Ping {
+    /// The sender's address, to which the reply is sent.
+    pub source: String,
+    /// The address that is being checked.
+    pub target: String,
+    /// The members that the sender cannot reach.
+    pub missing: Vec<ReplicaId>,
+}
+
+impl Ping {
+    fn bytes(&self) -> usize {
+        self.source.len() + self.target.len() + 8 * self.missing.len()
+    }
 }
 
 /// The RequestVote RPC (Raft Figure 2).
@@ -357,6 +382,10 @@ impl Message {
             Body::Query(_, text) | Body::Answer(_, Some(text)) => text.len(),
             Body::InstallSnapshot(chunk) => chunk.data.len() + chunk.base.bytes(),
             Body::BeginLogAfter(base) => base.bytes(),
+            Body::Ping(ping) => ping.bytes(),
+            Body::Pong(ping, found) => {
+                ping.bytes() + found.iter().map(|(_, at)| 12 + at.len()).sum::<usize>()
+            }
             _ => 0,
         };
         Self::OVERHEAD_BYTES + body
@@ -382,6 +411,7 @@ codec_struct! {
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
     Forward { process, number, proposal }
+    Ping { source, target, missing }
 }
 
 codec_enum! {
@@ -396,5 +426,6 @@ codec_enum! {
         TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
         BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
         Answer(number, answer) = 18, Readmit { of, last } = 19, ReleaseEntries(index) = 20, Duplicate(peer) = 21,
+        Stopped = 22, Ping(ping) = 23, Pong(ping, found) = 24,
     }
 }

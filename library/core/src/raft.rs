@@ -364,6 +364,7 @@ impl Raft {
             Body::ReleaseEntries(index) => self.common.handle_release_entries(index),
             // The sender's data directory has already been bound.
             Body::Readmit { .. } => {}
+            Body::Ping(_) | Body::Pong(..) => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
             body if term < self.common.term => {
                 self.if_leader(|leader, common| leader.handle_stale_message(common, &body));
@@ -455,12 +456,14 @@ impl Raft {
             Body::ReadIndexReply { number, index } => common.handle_read_index_reply(number, index),
             Body::Answer(number, answer) => common.out.answers.push((number, answer)),
             Body::TimeoutNow => self.handle_timeout_now(from),
+            Body::Stopped => self.handle_crash(from),
             // Only leaders handle these.
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}
             Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
             // `handle_message` handles these in any term.
             Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
             Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
+            Body::Ping(_) | Body::Pong(..) => {}
         }
     }
 

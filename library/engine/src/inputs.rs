@@ -44,9 +44,6 @@ pub enum EngineInput<M: RawStateMachine> {
     SnapshotRead(ReplicaId, SnapshotRead),
     /// Corruption that a scan has found in the stored data.
     Scrubbed(Finding),
-    /// The address at which a replica was reached. For the local replica, the address at which
-    /// peers reach it.
-    Found(ReplicaId, String),
     /// Another replica has rejected this one.
     Rejected(Rejected),
     /// A request to propose a command that skips an entry.

@@ -11,7 +11,7 @@
 //!
 //! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
-//! `scrubber` finds corruption, and `telemetry` produces events.
+//! `addresses` locates the peers, `scrubber` finds corruption, and `telemetry` produces events.
 
 pub mod context;
 pub mod encoding;
@@ -28,7 +28,7 @@ pub mod session;
 pub mod stopwatch;
 pub mod storage;
 
-mod address_changes;
+mod addresses;
 mod backlog;
 pub mod callback;
 mod config;

@@ -17,8 +17,10 @@ use crate::snapshots::files::FileWork;
 /// order. The exception is [`ended`](Self::ended): process it last, so that the callers that it
 /// wakes see the latest status.
 pub struct EngineOutputs<M: RawStateMachine> {
-    /// Messages to send.
+    /// Messages to send, each to its [destination](crate::Engine::destination).
     pub messages: Vec<Box<Message>>,
+    /// The addresses of members of other clusters that expect this replica to be their peer.
+    pub foreign_peers: Vec<String>,
     /// A write for the log writer. Once the write has been synced, the driver must report that to
     /// the engine.
     pub write: Option<LogWork>,
@@ -41,6 +43,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
     fn default() -> Self {
         Self {
             messages: Vec::new(),
+            foreign_peers: Vec::new(),
             write: None,
             apply: Vec::new(),
             files: Vec::new(),

@@ -1,19 +1,10 @@
 //! Cancels long-running work when the replica stops.
 
 use std::io::{self, ErrorKind, Write};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
-use bytes::Bytes;
-use little_raft_core::{Message, ReplicaId};
 use little_raft_engine::raw::Snapshot;
-
-use crate::transport::{Cluster, Inbox};
-
-/// How often a request in progress checks for cancellation.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A flag that is set when work must finish. All clones share it.
 #[derive(Clone, Default)]
@@ -44,7 +35,7 @@ impl Cancellation {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wraps a writer, a snapshot or a transport, so that it fails after cancellation.
+    /// Wraps a writer or a snapshot, so that it fails after cancellation.
     pub(crate) fn wrap<T>(&self, inner: T) -> Cancellable<T> {
         let cancellation = self.clone();
         Cancellable {
@@ -87,43 +78,5 @@ impl<W: Write> Write for Cancellable<W> {
 impl<S: Snapshot> Snapshot for Cancellable<S> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.inner.write_to(&mut self.cancellation.wrap(out))
-    }
-}
-
-/// This transport only sends requests.
-impl Cluster for Cancellable<Arc<dyn Cluster>> {
-    fn start(&mut self, _: Inbox) -> io::Result<()> {
-        Err(ErrorKind::Unsupported.into())
-    }
-
-    fn send(&self, _: ReplicaId, _: Box<Message>) {}
-
-    fn max_message_bytes(&self) -> usize {
-        self.inner.max_message_bytes()
-    }
-
-    /// Sends the request on another thread, which a cancellation leaves to time out.
-    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        // This is the only kind of error that callers do not retry.
-        let stopping = || io::Error::new(ErrorKind::Unsupported, "the replica is stopping");
-        if self.cancellation.is_cancelled() {
-            return Err(stopping());
-        }
-        let (cluster, address) = (self.inner.clone(), address.to_owned());
-        let (sender, receiver) = mpsc::sync_channel(1);
-        let thread = thread::Builder::new().name("raft-request".into());
-        thread.spawn(move || sender.send(cluster.request(&address, request, timeout)))?;
-        loop {
-            match receiver.recv_timeout(POLL_INTERVAL) {
-                Ok(response) => return response,
-                Err(RecvTimeoutError::Timeout) if self.cancellation.is_cancelled() => {
-                    return Err(stopping());
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => {
-                    return Err(io::Error::other("the transport panicked"));
-                }
-            }
-        }
     }
 }

@@ -3,7 +3,6 @@
 pub use little_raft_core::message::Class;
 pub use little_raft_core::{Codec, Member, Membership, Message, ReplicaId, Role};
 
-pub use crate::builtin::MemoryCluster;
 pub use crate::members::MemberChange;
-pub use crate::transport::Inbox;
+pub use crate::transport::{Inbox, MemoryCluster, Reply};
 pub use crate::witness::Witness;

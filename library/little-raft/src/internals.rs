@@ -12,8 +12,6 @@ pub use crate::bootstrap::{
     Bootstrap, ClusterCheck, Directory, ForeignPeers, OwnView, Settings, is_token_of,
 };
 pub use crate::builder::initial_member::InitialMember;
-#[cfg(feature = "net")]
-pub use crate::builtin::TcpCluster;
 pub use crate::builtin::WalStorage;
 pub use crate::client::request::{Demotion, PeerReply, Report};
 pub use crate::clock::now;
@@ -28,3 +26,5 @@ pub use crate::repair::{Corruption, HealError, Healing, MemberFile, MemberFileWr
 pub use crate::repair::{Peers, RemotePeers};
 pub use crate::skip::{PoisonEntries, SkipFacts, SkipMarker, SkipMarkers, SkipStep};
 pub use crate::staging::staged;
+#[cfg(feature = "net")]
+pub use crate::transport::TcpCluster;

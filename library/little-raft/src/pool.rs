@@ -53,9 +53,14 @@ impl Pool {
         })
     }
 
-    /// Returns a pool that runs one job at a time, and keeps its thread only during a burst.
+    /// Returns a pool that keeps its threads only during a burst.
+    pub(crate) fn on_demand(name: &'static str, threads_max: usize) -> Arc<Self> {
+        Self::new(name, threads_max, Duration::from_millis(20))
+    }
+
+    /// Returns such a pool that runs one job at a time.
     pub(crate) fn serial(name: &'static str) -> Arc<Self> {
-        Self::new(name, 1, Duration::from_millis(20))
+        Self::on_demand(name, 1)
     }
 
     /// Queues a job, or drops it if the queue is full or no thread can run it.

@@ -568,7 +568,7 @@ impl<M: RawStateMachine> Replica<M> {
     ) {
         let weak = Arc::downgrade(&self.handle);
         let replica = move || weak.upgrade().map(|handle| Self { handle });
-        let answer = Box::new(move |request| answer(&replica, request));
+        let answer = Arc::new(move |request| answer(&replica, request));
         self.runtime().serve_clients(answer);
     }
 

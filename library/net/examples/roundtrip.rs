@@ -2,7 +2,6 @@
 //!
 //! `cargo run --release -p littleraft-net --example roundtrip`
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::message::{Body, Forward};
 use little_raft_core::{Message, Proposal, ReplicaId};
-use little_raft_net::{Handler, Hello, Options, Tcp};
+use little_raft_net::{Handler, Options, Tcp};
 
 const ROUNDS: usize = 21;
 const TRIPS: u32 = 2000;
@@ -21,6 +20,7 @@ const TRIPS: u32 = 2000;
 /// one instead of echoing it.
 struct Player {
     tcp: OnceLock<Tcp>,
+    peer: String,
     over: Option<mpsc::SyncSender<()>>,
     left: std::sync::atomic::AtomicU32,
 }
@@ -35,22 +35,15 @@ impl Handler for Player {
             }
         }
         let Some(tcp) = self.tcp.get() else { return };
-        let (from, to) = (message.to, message.from);
-        tcp.send(
-            to,
-            Message {
-                from,
-                to,
-                ..message
-            },
-        );
+        tcp.send(&self.peer, &message);
     }
-    fn unreachable(&self, _: ReplicaId) {}
+    fn unreachable(&self, _: &str, _: &std::io::Error) {}
 }
 
-fn player(over: Option<mpsc::SyncSender<()>>) -> Arc<Player> {
+fn player(peer: String, over: Option<mpsc::SyncSender<()>>) -> Arc<Player> {
     Arc::new(Player {
         tcp: OnceLock::new(),
+        peer,
         over,
         left: 0.into(),
     })
@@ -79,22 +72,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let listeners = [1, 2].map(|_| Tcp::bind("127.0.0.1:0", Options::default()));
     let [one, two] = listeners;
     let (one, two) = (one?, two?);
-    let ids = [ReplicaId(1), ReplicaId(2)];
-    let peers: BTreeMap<_, _> = [&one, &two]
-        .into_iter()
-        .zip(ids)
-        .map(|(listener, id)| (id, listener.local_addr().to_string()))
-        .collect();
+    let [first, second] = [&one, &two].map(|listener| listener.local_addr().to_string());
     let (over, is_over) = mpsc::sync_channel(1);
-    let players = [player(Some(over)), player(None)];
-    for ((listener, replica), player) in [one, two].into_iter().zip(ids).zip(&players) {
-        let hello = Hello {
-            cluster: 1,
-            replica,
-            directory_id: 1,
-            incarnation: 1,
-        };
-        let tcp = listener.start(hello, peers.clone(), player.clone())?;
+    let players = [player(second, Some(over)), player(first, None)];
+    for (listener, player) in [one, two].into_iter().zip(&players) {
+        let tcp = listener.start(player.clone())?;
         let _ = player.tcp.set(tcp);
     }
     let forward = Forward {
@@ -105,8 +87,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let message = Message {
         cluster: 1,
         instance: None,
-        from: ids[0],
-        to: ids[1],
+        from: ReplicaId(1),
+        to: ReplicaId(2),
         from_directory_id: 1,
         bound_in: 0,
         to_directory_id: None,
@@ -131,7 +113,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             .tcp
             .get()
             .ok_or("not started")?
-            .send(ids[1], message.clone());
+            .send(&players[0].peer, &message);
         is_over.recv_timeout(Duration::from_secs(30))?;
         message_times.push(begin.elapsed());
     }

@@ -1,5 +1,5 @@
-//! The thread that accepts connections. A connection remains an [`PendingConnection`] until its first message
-//! has been received, and then gets its own thread.
+//! The thread that accepts connections. A connection remains a [`PendingConnection`] until its
+//! first message has been received, and then gets its own thread.
 
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
@@ -11,6 +11,7 @@ use rustix::event::PollFlags;
 use rustix::fd::AsFd;
 
 use crate::handshakes::Handshakes;
+use crate::peers::SWEEPS;
 use crate::pending_connections::{ARRIVALS_MAX, PendingConnection, PendingConnections};
 use crate::reader;
 use crate::shared::{Shared, lock};
@@ -33,7 +34,7 @@ struct Acceptor<'a> {
     number: u64,
 }
 
-/// Accepts connections until stopped.
+/// Accepts connections and closes idle ones, until stopped.
 pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
     let mut acceptor = Acceptor {
         listeners,
@@ -42,10 +43,17 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
         handshakes: Handshakes::default(),
         number: 0,
     };
+    let sweep_interval = shared.options.idle_timeout / SWEEPS;
+    let mut swept_at = Instant::now();
     while !shared.is_stopping() {
+        if swept_at.elapsed() >= sweep_interval {
+            swept_at = Instant::now();
+            shared.close_idle();
+            shared.connection_pool.close_idle(sweep_interval);
+        }
         // Spawn at most one thread per iteration, because spawning is slow and the listen backlog
         // must not fill up in the meantime.
-        let timeout = acceptor.start_next();
+        let timeout = acceptor.start_next().or(Some(sweep_interval));
         if acceptor
             .accept()
             .and_then(|()| acceptor.read(timeout))

@@ -11,7 +11,8 @@ use rustix::fd::BorrowedFd;
 
 use crate::Reason;
 use crate::call::{Channel, Dialed};
-use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, answer_head, check_body};
+use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body};
+use crate::link::Link;
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
@@ -23,8 +24,6 @@ pub(crate) enum HandshakeError {
     Io(ErrorKind),
     /// Either side rejected the other.
     Rejected(Reason),
-    /// A different replica listens at the address. Contains its rejection message.
-    Another(String),
 }
 
 impl From<io::Error> for HandshakeError {
@@ -43,7 +42,6 @@ impl From<Reason> for HandshakeError {
 }
 
 pub(crate) struct Attempt {
-    pub target: SocketAddr,
     pub dialed: Dialed,
     /// The greeting, which is pending until the connection is established.
     greeting: Option<Bytes>,
@@ -52,19 +50,25 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    /// Starts connecting to `target`, one of the addresses that `name` resolves to.
+    /// Starts connecting to `target`, one of the addresses that the link's address resolves to.
     pub(crate) fn begin(
         target: SocketAddr,
-        name: &str,
-        greeting: &Greeting,
+        link: &Link,
         shared: &Shared,
     ) -> Result<Self, HandshakeError> {
+        let greeting = Greeting {
+            endpoint: shared.id,
+            purpose: Purpose::Carry(link.class),
+        };
         // Create the TLS session first, because the first bytes must be sent immediately after
         // connecting.
-        let session = shared.tls.as_ref().map(|tls| tls.dial(name)).transpose()?;
+        let session = shared
+            .tls
+            .as_ref()
+            .map(|tls| tls.dial(&link.address))
+            .transpose()?;
         let stream = Stream::connect(target)?;
         Ok(Self {
-            target,
             dialed: Dialed { stream, session },
             greeting: Some(greeting.encode()),
             answer: Vec::new(),

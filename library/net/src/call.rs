@@ -1,18 +1,16 @@
-//! The dialing side of connections that identify a replica or carry requests, as opposed to Raft
-//! messages.
+//! The dialing side of connections that carry requests, as opposed to Raft messages.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::ReplicaId;
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body};
 use crate::stream::Stream;
 use crate::tls::Session;
-use crate::{Hello, Options, Tls};
+use crate::{Options, Tls};
 
 /// A connection for sending requests to a replica from outside the cluster.
 pub struct Caller {
@@ -27,8 +25,7 @@ impl Caller {
     /// # Errors
     /// Fails if there is no response within `timeout` or the replica rejects the connection.
     pub fn dial(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Self> {
-        let greeting = Greeting::of_unknown_peer(ReplicaId(0), Purpose::Call);
-        let (_, dialed) = Dialed::greet(&greeting, address, timeout, tls)?;
+        let dialed = Dialed::greet(address, timeout, tls)?;
         let frames = Frames::new(&Options::default());
         Ok(Self { dialed, frames })
     }
@@ -84,12 +81,7 @@ pub(crate) struct Dialed {
 
 impl Dialed {
     /// Connects to the replica at `address` (`host:port`) and performs the handshake.
-    pub(crate) fn greet(
-        greeting: &Greeting,
-        address: &str,
-        timeout: Duration,
-        tls: Option<&Tls>,
-    ) -> io::Result<(Hello, Self)> {
+    fn greet(address: &str, timeout: Duration, tls: Option<&Tls>) -> io::Result<Self> {
         let mut error = io::Error::new(ErrorKind::NotFound, "host name resolved to no addresses");
         for target in address.to_socket_addrs()? {
             // Create the TLS session first, because the first bytes must be sent immediately after
@@ -100,12 +92,12 @@ impl Dialed {
                 stream.set_read_timeout(timeout);
                 stream.set_write_timeout(timeout);
                 let mut dialed = Self { stream, session };
-                let answer = dialed.with_channel(|channel| exchange(greeting, channel))?;
+                let answer = dialed.with_channel(exchange)?;
                 Ok((answer, dialed))
             });
             match dialed {
-                Ok((HandshakeReply::Welcome(hello, _), dialed)) => return Ok((hello, dialed)),
-                Ok((HandshakeReply::Rejected(text) | HandshakeReply::Another(text), _)) => {
+                Ok((HandshakeReply::Welcome(_), dialed)) => return Ok(dialed),
+                Ok((HandshakeReply::Rejected(text), _)) => {
                     return Err(io::Error::other(text));
                 }
                 Err(other) => error = other,
@@ -122,7 +114,11 @@ impl Dialed {
     }
 }
 
-fn exchange(greeting: &Greeting, channel: &mut dyn Channel) -> io::Result<HandshakeReply> {
+fn exchange(channel: &mut dyn Channel) -> io::Result<HandshakeReply> {
+    let greeting = Greeting {
+        endpoint: 0,
+        purpose: Purpose::Call,
+    };
     channel.write_all(&greeting.encode())?;
     let mut head = [0; HEAD_BYTES];
     channel.read_exact(&mut head).map_err(|error| {

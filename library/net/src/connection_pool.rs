@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -11,15 +11,20 @@ use crate::Tls;
 use crate::call::Caller;
 use crate::shared::lock;
 
-/// The default limit of idle connections. Each occupies a thread on the remote replica.
+/// The limit of idle connections. Each occupies a thread on the remote replica.
 const IDLE_MAX: usize = 32;
 
 /// Sends requests to replicas by address, reusing connections. It can be shared between threads.
 pub struct ConnectionPool {
     tls: Option<Tls>,
-    idle_max: usize,
-    /// The idle connections and their addresses, least recently used first.
-    idle: Mutex<VecDeque<(String, Caller)>>,
+    /// The idle connections with their addresses and their last use, least recently used first.
+    idle: Mutex<VecDeque<(String, Caller, Instant)>>,
+}
+
+impl std::fmt::Debug for ConnectionPool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ConnectionPool")
+    }
 }
 
 impl Default for ConnectionPool {
@@ -32,20 +37,12 @@ impl ConnectionPool {
     /// Creates an empty pool. `tls` is required if the replicas use TLS.
     pub fn new(tls: Option<Tls>) -> Self {
         let idle = Mutex::default();
-        Self {
-            tls,
-            idle_max: IDLE_MAX,
-            idle,
-        }
+        Self { tls, idle }
     }
 
-    /// Closes each connection after its request, which suits rare requests.
-    #[must_use]
-    pub fn without_reuse(self) -> Self {
-        Self {
-            idle_max: 0,
-            ..self
-        }
+    /// Closes the connections that have been idle for `timeout`.
+    pub(crate) fn close_idle(&self, timeout: Duration) {
+        lock(&self.idle).retain(|(.., used_at)| used_at.elapsed() < timeout);
     }
 
     /// Sends a request to the replica at `address` (`host:port`) and returns the response.
@@ -64,8 +61,8 @@ impl ConnectionPool {
         };
         let response = caller.call(request, timeout).map_err(io::Error::other)?;
         let mut idle = lock(&self.idle);
-        idle.push_back((address.to_owned(), caller));
-        if idle.len() > self.idle_max {
+        idle.push_back((address.to_owned(), caller, Instant::now()));
+        if idle.len() > IDLE_MAX {
             idle.pop_front();
         }
         Ok(response)
@@ -76,8 +73,8 @@ impl ConnectionPool {
     fn take_idle(&self, address: &str) -> Option<Caller> {
         let mut idle = lock(&self.idle);
         loop {
-            let position = idle.iter().rposition(|(to, _)| to == address)?;
-            let (_, caller) = idle.remove(position)?;
+            let position = idle.iter().rposition(|(to, ..)| to == address)?;
+            let (_, caller, _) = idle.remove(position)?;
             if caller.is_open() {
                 return Some(caller);
             }

@@ -1,22 +1,22 @@
 //! The public API: a [`Listener`], which becomes a [`Tcp`] endpoint when it is started.
 
-use std::collections::BTreeMap;
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
-use little_raft_core::message::{Body, Class};
-use little_raft_core::{Message, ReplicaId};
+use little_raft_core::Message;
+use little_raft_core::message::Body;
 
 use crate::acceptor;
 use crate::inbound::Inbound;
 use crate::link::{Frame, Link};
 use crate::shared::{Shared, lock};
 use crate::wake::Waker;
-use crate::{BindError, Counts, Handler, Hello, Options, Tls, frame};
+use crate::{BindError, ConnectionPool, Counts, Handler, Options, Tls, frame};
 
 /// The listen backlog. A dialer that finds the backlog full retries only after a second.
 const BACKLOG: i32 = 4096;
@@ -28,7 +28,7 @@ pub struct Listener {
     sockets: Vec<TcpListener>,
     address: SocketAddr,
     options: Options,
-    own_address: String,
+    connection_pool: Arc<ConnectionPool>,
     tls: Option<Tls>,
 }
 
@@ -48,12 +48,12 @@ impl Listener {
         Self { tls, ..self }
     }
 
-    /// Like [`Tcp::set_own_address`], but takes effect before the first peer is dialed.
+    /// Lets the endpoint close the idle connections of `connection_pool`, each of which would
+    /// otherwise occupy a thread on a peer.
     #[must_use]
-    pub fn reached_at(self, own_address: &str) -> Self {
-        let own_address = own_address.into();
+    pub fn with_pool(self, connection_pool: Arc<ConnectionPool>) -> Self {
         Self {
-            own_address,
+            connection_pool,
             ..self
         }
     }
@@ -64,22 +64,15 @@ impl Listener {
         self.address
     }
 
-    /// Starts the endpoint, which dials `peers` and accepts their connections. An entry for this
-    /// replica is ignored.
+    /// Starts accepting connections.
     ///
-    /// Addresses have the form `host:port`, and host names are resolved on every dial. A handler
-    /// that owns the endpoint creates a reference cycle, so either give it a [`std::sync::Weak`],
-    /// or call [`Tcp::stop`] and drop it.
+    /// A handler that owns the endpoint creates a reference cycle, so either give it a
+    /// [`std::sync::Weak`], or call [`Tcp::stop`] and drop it.
     ///
     /// # Errors
     /// Fails if the system is out of threads or file descriptors, or if the certificates are
     /// unusable.
-    pub fn start(
-        self,
-        hello: Hello,
-        peers: BTreeMap<ReplicaId, String>,
-        handler: Arc<dyn Handler>,
-    ) -> io::Result<Tcp> {
+    pub fn start(self, handler: Arc<dyn Handler>) -> io::Result<Tcp> {
         if let Some(tls) = &self.tls {
             tls.check()?;
         }
@@ -87,14 +80,12 @@ impl Listener {
             socket.set_nonblocking(true)?;
         }
         let shared = Arc::new(Shared {
-            me: hello,
+            id: RandomState::new().hash_one(self.address) | 1,
             options: self.options,
             tls: self.tls,
             handler,
             peers: RwLock::default(),
-            addresses: Mutex::default(),
-            guests: Mutex::default(),
-            own_address: self.own_address.into(),
+            connection_pool: self.connection_pool,
             inbound: Inbound::default(),
             acceptor: Waker::new()?,
             stopping: false.into(),
@@ -111,9 +102,6 @@ impl Listener {
                 address: self.address,
             }),
         };
-        for (id, address) in peers {
-            tcp.set_peer(id, &address)?;
-        }
         let sockets = self.sockets;
         let acceptor = thread::Builder::new()
             .name("little-raft-accept".into())
@@ -149,7 +137,7 @@ impl Tcp {
             sockets: vec![socket],
             address,
             options,
-            own_address: String::new(),
+            connection_pool: Arc::default(),
             tls: None,
         })
     }
@@ -160,18 +148,21 @@ impl Tcp {
     }
 
     /// Sends, queues or drops a message without blocking. Messages of the same
-    /// [class](Message::class) that one thread sends to one peer are delivered in order, unless the
-    /// connection is replaced.
-    pub fn send(&self, to: ReplicaId, message: Message) {
+    /// [class](Message::class) that one thread sends to one address are delivered in order, unless
+    /// the connection is replaced.
+    ///
+    /// The address has the form `host:port`, and a host name is resolved on every dial.
+    pub fn send(&self, address: &str, message: &Message) {
         let shared = &self.endpoint.shared;
-        let Some(peer) = shared.peer(to) else {
-            return shared.count_dropped(1);
+        let link = match shared.link(address, message.class()) {
+            Ok(link) => link,
+            Err(_) if shared.is_stopping() => return,
+            Err(error) => {
+                shared.count_dropped(1);
+                return shared.handler.unreachable(address, &error);
+            }
         };
-        if message.class() == Class::Snapshot && shared.ensure_snapshot_writer(&peer).is_err() {
-            return shared.count_dropped(1);
-        }
-        let link = peer.link(message.class());
-        let bytes = frame::encode(&message);
+        let bytes = frame::encode(message);
         let payload_bytes = bytes.len() - frame::HEADER_BYTES;
         if payload_bytes > shared.options.max_frame_bytes {
             link.report_too_big(payload_bytes);
@@ -182,7 +173,6 @@ impl Tcp {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
-        shared.handler.sent(to, bytes.len());
         let frame = Frame {
             bytes,
             pipelined,
@@ -191,32 +181,9 @@ impl Tcp {
         shared.count_dropped(link.enter_term(message.term) + link.send(frame));
     }
 
-    /// Adds a peer or updates its address. Changing the address replaces the peer's connections.
-    /// This replica's own ID is ignored.
-    ///
-    /// # Errors
-    /// Fails without adding the peer if the system is out of threads or file descriptors.
-    pub fn set_peer(&self, id: ReplicaId, address: &str) -> io::Result<()> {
-        self.endpoint.shared.set_member(id, address)
-    }
-
-    /// Marks a peer as no longer being a member. Its connections stay open until it becomes
-    /// unreachable, because it may still need to learn of its removal.
-    pub fn remove_peer(&self, id: ReplicaId) {
-        self.endpoint.shared.remove_member(id);
-    }
-
-    /// Returns the peers that this endpoint sends to: members, former members and guests (replicas
-    /// that claim to be members).
-    pub fn peers(&self) -> Vec<ReplicaId> {
-        self.endpoint.shared.peers().keys().copied().collect()
-    }
-
-    /// Sets the address that this replica advertises in the handshake. Peers need it if their
-    /// membership does not include this replica yet. An empty address means that this replica is
-    /// not a member.
-    pub fn set_own_address(&self, address: &str) {
-        address.clone_into(&mut lock(&self.endpoint.shared.own_address));
+    /// Returns the addresses that this endpoint has sent to recently.
+    pub fn peers(&self) -> Vec<String> {
+        self.endpoint.shared.peers().keys().cloned().collect()
     }
 
     /// Returns the current failure counters.
@@ -289,7 +256,6 @@ impl Drop for Endpoint {
 impl fmt::Debug for Tcp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tcp")
-            .field("me", &self.endpoint.shared.me)
             .field("address", &self.endpoint.address)
             .finish_non_exhaustive()
     }

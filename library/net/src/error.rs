@@ -1,7 +1,7 @@
 use std::fmt;
 use std::io;
 
-use little_raft_core::{DecodeError, ReplicaId};
+use little_raft_core::DecodeError;
 
 /// An error returned when an endpoint cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +41,6 @@ pub enum Side {
 pub struct Rejection {
     /// The side that this replica is on.
     pub side: Side,
-    /// The remote replica, if it has identified itself or this replica dialed it.
-    pub peer: Option<ReplicaId>,
     /// The remote address.
     pub address: String,
     /// The reason for the rejection.
@@ -55,11 +53,11 @@ impl fmt::Display for Rejection {
             Side::Accepting => "from",
             Side::Dialing => "to",
         };
-        write!(f, "connection {direction} ")?;
-        if let Some(peer) = self.peer {
-            write!(f, "replica {peer} at ")?;
-        }
-        write!(f, "{}: {}", self.address, self.reason)
+        write!(
+            f,
+            "connection {direction} {}: {}",
+            self.address, self.reason
+        )
     }
 }
 
@@ -74,44 +72,6 @@ pub enum Reason {
         ours: u16,
         /// The version of the remote side.
         theirs: u16,
-    },
-    /// The remote side belongs to a different cluster.
-    #[error(
-        "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare the initial \
-         members, witnesses and token on both sides; a replica that bootstrapped its own cluster \
-         instead of joining must join with a new data directory"
-    )]
-    OtherCluster {
-        /// The cluster ID of this replica.
-        ours: u64,
-        /// The cluster ID of the remote side.
-        theirs: u64,
-    },
-    /// The replica at this address is not the one that the dialer expected.
-    #[error(
-        "expected replica {wanted} at this address, but found replica {found}; correct the address"
-    )]
-    OtherReplica {
-        /// The replica that the dialer expected.
-        wanted: ReplicaId,
-        /// The replica at this address.
-        found: ReplicaId,
-    },
-    /// The dialer is not in the acceptor's view of the membership.
-    #[error("replica {replica} is not a member here; add it first")]
-    NotMember {
-        /// The dialer.
-        replica: ReplicaId,
-    },
-    /// Two replicas are running on copies of the same data directory. This is only reported, and
-    /// does not close any connection.
-    #[error(
-        "another replica with a copy of its data directory is running at {other}; stop one of \
-         them and replace this member"
-    )]
-    Copied {
-        /// The address of the other replica.
-        other: String,
     },
     /// The remote side rejected the connection.
     #[error("rejected by peer: \"{0}\"")]
@@ -142,12 +102,4 @@ pub enum Reason {
     /// A frame arrived too slowly.
     #[error("timed out waiting for the rest of a message")]
     TooSlow,
-    /// A message's cluster, sender or recipient does not match the handshake.
-    #[error("message from replica {from} to replica {to} does not match the handshake")]
-    Astray {
-        /// The sender specified in the message.
-        from: ReplicaId,
-        /// The recipient specified in the message.
-        to: ReplicaId,
-    },
 }

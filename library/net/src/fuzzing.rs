@@ -4,15 +4,15 @@
 use std::io::Read;
 
 use bytes::Bytes;
+use little_raft_core::Message;
 use little_raft_core::message::Class;
-use little_raft_core::{Message, ReplicaId};
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{
     Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body, check_version,
     greeting_head,
 };
-use crate::{Hello, Options, Reason};
+use crate::{Options, Reason};
 
 /// Encodes a message as a frame.
 pub fn frame(message: &Message) -> Bytes {
@@ -36,32 +36,30 @@ pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, R
 }
 
 /// Encodes a dialer's greeting.
-pub fn greeting(who: Hello, wanted: ReplicaId, address: &str) -> Bytes {
+pub fn greeting(endpoint: u64) -> Bytes {
     Greeting {
-        who,
-        wanted,
+        endpoint,
         purpose: Purpose::Carry(Class::Urgent),
-        address: address.into(),
     }
     .encode()
 }
 
-/// Decodes a greeting and returns the dialer's identity.
+/// Decodes a greeting and returns the dialer's endpoint ID.
 ///
 /// # Errors
 /// Fails if the bytes are not a valid greeting.
-pub fn read_greeting(bytes: &[u8]) -> Result<Hello, Reason> {
+pub fn read_greeting(bytes: &[u8]) -> Result<u64, Reason> {
     let (head, rest) = split(bytes)?;
     let (version, length) = greeting_head(head)?;
     check_version(version)?;
     let body = check_body(head, part(rest, length)?)?;
-    Greeting::decode(body).map(|greeting| greeting.who)
+    Greeting::decode(body).map(|greeting| greeting.endpoint)
 }
 
-/// Encodes an acceptor's answer, which is either its identity or a rejection message.
-pub fn answer(answer: Result<Hello, String>) -> Bytes {
+/// Encodes an acceptor's answer, which is either its endpoint ID or a rejection message.
+pub fn answer(answer: Result<u64, String>) -> Bytes {
     match answer {
-        Ok(hello) => HandshakeReply::Welcome(hello, Vec::new()).encode(),
+        Ok(endpoint) => HandshakeReply::Welcome(endpoint).encode(),
         Err(text) => HandshakeReply::Rejected(text).encode(),
     }
 }
@@ -70,13 +68,13 @@ pub fn answer(answer: Result<Hello, String>) -> Bytes {
 ///
 /// # Errors
 /// Fails if the bytes are not a valid answer.
-pub fn read_answer(bytes: &[u8]) -> Result<Result<Hello, String>, Reason> {
+pub fn read_answer(bytes: &[u8]) -> Result<Result<u64, String>, Reason> {
     let (head, rest) = split(bytes)?;
     let (version, length) = answer_head(head)?;
     let body = check_body(head, part(rest, length)?)?;
     Ok(match HandshakeReply::decode(version, body)? {
-        HandshakeReply::Welcome(hello, _) => Ok(hello),
-        HandshakeReply::Rejected(text) | HandshakeReply::Another(text) => Err(text),
+        HandshakeReply::Welcome(endpoint) => Ok(endpoint),
+        HandshakeReply::Rejected(text) => Err(text),
     })
 }
 

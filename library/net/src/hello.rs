@@ -2,13 +2,12 @@
 //! specifies their format.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft_core::ReplicaId;
 use little_raft_core::message::Class;
 
-use crate::{Reason, Report};
+use crate::Reason;
 
 /// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 7;
+pub const WIRE_VERSION: u16 = 8;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
@@ -17,35 +16,19 @@ pub(crate) const HEAD_BYTES: usize = 8;
 /// The maximum number of bytes after the header.
 pub(crate) const BODY_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 512;
-/// The size of a greeting's body, excluding the dialer's address.
-const GREETING_BYTES: usize = 41;
-const ADDRESS_BYTES_MAX: usize = 512;
-const HELLO_BYTES: usize = 32;
-/// The size of a report, excluding the address.
-const REPORT_BYTES: usize = 18;
+const GREETING_BYTES: usize = 9;
 const CHECKSUM_BYTES: usize = 4;
 
-/// The identity of a replica in the handshake.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hello {
-    /// The cluster ID.
-    pub cluster: u64,
-    /// The replica ID.
-    pub replica: ReplicaId,
-    /// The ID of the replica's data directory.
-    pub directory_id: u64,
-    /// The incarnation number, which distinguishes this run of the replica from earlier runs.
-    pub incarnation: u64,
-}
+/// A random, nonzero number that identifies an endpoint until it stops. It relates the connections
+/// that an endpoint has dialed to those that it has accepted.
+pub(crate) type EndpointId = u64;
 
 /// The dialer's handshake message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
-    pub who: Hello,
-    pub wanted: ReplicaId,
+    /// The dialer, or zero if it only sends requests.
+    pub endpoint: EndpointId,
     pub purpose: Purpose,
-    /// The dialer's advertised address. Empty if the dialer does not consider itself a member.
-    pub address: String,
 }
 
 /// The purpose of a connection.
@@ -53,8 +36,6 @@ pub(crate) struct Greeting {
 pub(crate) enum Purpose {
     /// The connection carries messages of this class.
     Carry(Class),
-    /// The dialer only requests the acceptor's identity.
-    Identify,
     /// The connection carries requests and their responses.
     Call,
 }
@@ -63,8 +44,7 @@ impl Purpose {
     fn code(self) -> u8 {
         match self {
             Self::Carry(class) => class as u8,
-            Self::Identify => 3,
-            Self::Call => 4,
+            Self::Call => 3,
         }
     }
 
@@ -73,8 +53,7 @@ impl Purpose {
             0 => Self::Carry(Class::Urgent),
             1 => Self::Carry(Class::Bulk),
             2 => Self::Carry(Class::Snapshot),
-            3 => Self::Identify,
-            4 => Self::Call,
+            3 => Self::Call,
             _ => return None,
         })
     }
@@ -83,79 +62,25 @@ impl Purpose {
 /// The acceptor's handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum HandshakeReply {
-    /// The acceptor's identity and the addresses of members that have moved.
-    Welcome(Hello, Vec<Report>),
+    Welcome(EndpointId),
     Rejected(String),
-    /// The acceptor is not the replica that the dialer expected.
-    Another(String),
 }
 
 impl Greeting {
-    /// Returns a greeting that specifies neither a cluster nor an expected replica, for a dialer
-    /// that has no cluster ID yet.
-    pub(crate) fn of_unknown_peer(replica: ReplicaId, purpose: Purpose) -> Self {
-        let who = Hello {
-            cluster: 0,
-            replica,
-            directory_id: 0,
-            incarnation: 0,
-        };
-        Self {
-            who,
-            wanted: ReplicaId(0),
-            purpose,
-            address: String::new(),
-        }
-    }
-
-    pub(crate) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(self) -> Bytes {
         let mut body = BytesMut::new();
-        put_hello(&mut body, &self.who);
-        body.put_u64_le(self.wanted.0);
+        body.put_u64_le(self.endpoint);
         body.put_u8(self.purpose.code());
-        if self.address.len() <= ADDRESS_BYTES_MAX {
-            body.extend_from_slice(self.address.as_bytes());
-        }
         with_checksum(GREETING, WIRE_VERSION, &body)
     }
 
     pub(crate) fn decode(mut body: Bytes) -> Result<Self, Reason> {
-        if body.len() < GREETING_BYTES || body.len() > GREETING_BYTES + ADDRESS_BYTES_MAX {
+        if body.len() != GREETING_BYTES {
             return Err(Reason::Foreign);
         }
-        let (who, wanted) = (take_hello(&mut body), ReplicaId(body.get_u64_le()));
+        let endpoint = body.get_u64_le();
         let purpose = Purpose::of_code(body.get_u8()).ok_or(Reason::Foreign)?;
-        let address = String::from_utf8(body.to_vec()).map_err(|_| Reason::Foreign)?;
-        Ok(Self {
-            who,
-            wanted,
-            purpose,
-            address,
-        })
-    }
-
-    /// Returns the reason to reject the dialer, if any.
-    pub(crate) fn reason_to_reject(
-        &self,
-        me: &Hello,
-        is_member: impl Fn(ReplicaId) -> bool,
-    ) -> Option<Reason> {
-        if self.who.cluster != me.cluster {
-            return Some(Reason::OtherCluster {
-                ours: me.cluster,
-                theirs: self.who.cluster,
-            });
-        }
-        // The address may have been reassigned, and its new owner must not receive messages
-        // intended for the previous one.
-        if self.wanted != me.replica {
-            return Some(Reason::OtherReplica {
-                wanted: self.wanted,
-                found: me.replica,
-            });
-        }
-        let replica = self.who.replica;
-        (!is_member(replica)).then_some(Reason::NotMember { replica })
+        Ok(Self { endpoint, purpose })
     }
 }
 
@@ -163,15 +88,14 @@ impl HandshakeReply {
     pub(crate) fn encode(&self) -> Bytes {
         let mut body = BytesMut::new();
         match self {
-            Self::Welcome(hello, moved) => {
+            Self::Welcome(endpoint) => {
                 body.put_u8(0);
-                put_hello(&mut body, hello);
-                moved
-                    .iter()
-                    .for_each(|report| put_report(&mut body, report));
+                body.put_u64_le(*endpoint);
             }
-            Self::Rejected(text) => put_text(&mut body, 1, text),
-            Self::Another(text) => put_text(&mut body, 2, text),
+            Self::Rejected(text) => {
+                body.put_u8(1);
+                body.extend_from_slice(&text.as_bytes()[..text.len().min(TEXT_BYTES_MAX)]);
+            }
         }
         with_checksum(ANSWER, WIRE_VERSION, &body)
     }
@@ -182,21 +106,12 @@ impl HandshakeReply {
         if !body.has_remaining() {
             return Err(Reason::Foreign);
         }
-        let text = |body: &Bytes| String::from_utf8_lossy(body).into_owned();
-        match body.get_u8() {
-            0 => check_version(version)?,
-            2 => return Ok(Self::Another(text(&body))),
-            _ => return Ok(Self::Rejected(text(&body))),
+        if body.get_u8() != 0 {
+            return Ok(Self::Rejected(String::from_utf8_lossy(&body).into_owned()));
         }
-        if body.len() < HELLO_BYTES {
-            return Err(Reason::Foreign);
-        }
-        let hello = take_hello(&mut body);
-        let mut moved = Vec::new();
-        while !body.is_empty() {
-            moved.push(take_report(&mut body).ok_or(Reason::Foreign)?);
-        }
-        Ok(Self::Welcome(hello, moved))
+        check_version(version)?;
+        let endpoint = body[..].try_into().map_err(|_| Reason::Foreign)?;
+        Ok(Self::Welcome(u64::from_le_bytes(endpoint)))
     }
 }
 
@@ -253,60 +168,4 @@ fn decode_head(magic: [u8; 4], head: [u8; HEAD_BYTES]) -> Result<(u16, usize), R
         return Err(Reason::Foreign);
     }
     Ok((version, length))
-}
-
-fn put_hello(out: &mut BytesMut, hello: &Hello) {
-    out.put_u64_le(hello.cluster);
-    out.put_u64_le(hello.replica.0);
-    out.put_u64_le(hello.directory_id);
-    out.put_u64_le(hello.incarnation);
-}
-
-/// Consumes a [`Hello`] from the front of `body`. Panics if `body` is shorter than 32 bytes.
-fn take_hello(body: &mut Bytes) -> Hello {
-    Hello {
-        cluster: body.get_u64_le(),
-        replica: ReplicaId(body.get_u64_le()),
-        directory_id: body.get_u64_le(),
-        incarnation: body.get_u64_le(),
-    }
-}
-
-fn put_text(out: &mut BytesMut, code: u8, text: &str) {
-    out.put_u8(code);
-    let mut end = text.len().min(TEXT_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    out.extend_from_slice(&text.as_bytes()[..end]);
-}
-
-/// Appends a report if it fits. Omitting it is safe because each replica also advertises its own
-/// address.
-fn put_report(out: &mut BytesMut, report: &Report) {
-    let address = report.address.as_bytes();
-    let bytes = REPORT_BYTES + address.len();
-    if address.len() <= ADDRESS_BYTES_MAX && out.len() + bytes + CHECKSUM_BYTES <= BODY_BYTES_MAX {
-        out.put_u64_le(report.replica.0);
-        out.put_u64_le(report.incarnation);
-        out.put_u16_le(address.len() as u16);
-        out.extend_from_slice(address);
-    }
-}
-
-fn take_report(body: &mut Bytes) -> Option<Report> {
-    if body.len() < REPORT_BYTES {
-        return None;
-    }
-    let (replica, incarnation) = (ReplicaId(body.get_u64_le()), body.get_u64_le());
-    let length = usize::from(body.get_u16_le());
-    if body.len() < length {
-        return None;
-    }
-    let address = String::from_utf8(body.split_to(length).to_vec()).ok()?;
-    Some(Report {
-        replica,
-        incarnation,
-        address,
-    })
 }

@@ -8,12 +8,16 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
+use crate::Options;
 use crate::link::{Frame, Link};
 use crate::stream::Stream;
 
 /// The number of keepalives per timeout. Counting them instead of measuring the silence ensures
 /// that a pause of this process closes no connection.
 const KEEPALIVES: u32 = 5;
+
+/// How often a reader that receives no data checks its deadlines.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The dialer's side of the check.
 pub(crate) struct Keepalive {
@@ -66,27 +70,38 @@ impl Keepalive {
     }
 }
 
-/// The acceptor's side of the check: a reader that acknowledges incoming data.
+/// The acceptor's side of the check: a reader that acknowledges incoming data, and fails if the
+/// dialer stays silent.
 pub(crate) struct Acknowledging<C> {
     channel: C,
     interval: Duration,
     next: Instant,
+    /// The sum of the read timeouts since the last data, and its limit.
+    idle: Duration,
+    idle_max: Duration,
 }
 
 impl<C> Acknowledging<C> {
-    pub(crate) fn new(channel: C, timeout: Duration) -> Self {
-        let interval = timeout / KEEPALIVES / 2;
+    pub(crate) fn new(channel: C, options: &Options) -> Self {
+        let interval = options.stall_timeout / KEEPALIVES / 2;
         Self {
             channel,
             interval,
             next: Instant::now() + interval,
+            idle: Duration::ZERO,
+            idle_max: 3 * options.idle_timeout,
         }
     }
 }
 
 impl<C: Read + Write> Read for Acknowledging<C> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.channel.read(buffer)?;
+        if self.idle >= self.idle_max {
+            return Err(ErrorKind::ConnectionAborted.into());
+        }
+        let read = self.channel.read(buffer);
+        let count = read.inspect_err(|_| self.idle += READ_TIMEOUT)?;
+        self.idle = Duration::ZERO;
         let now = Instant::now();
         if count > 0 && now >= self.next {
             self.next = now + self.interval;

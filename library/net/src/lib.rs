@@ -1,14 +1,15 @@
 //! The TCP transport between replicas. It uses blocking reads and needs no async runtime.
 //!
-//! [`Tcp::send`] sends the core's messages, [`Handler::deliver`] receives messages from peers, and
-//! [`Handler::unreachable`] reports peers to which messages may have been lost. Delivery is best
-//! effort, which is all that Raft requires: messages can be lost, and can be reordered when a
-//! connection is replaced.
+//! [`Tcp::send`] sends the core's messages to an address, [`Handler::deliver`] receives messages,
+//! and [`Handler::unreachable`] reports addresses to which messages may have been lost. Delivery is
+//! best effort, which is all that Raft requires: messages can be lost, and can be reordered when a
+//! connection is replaced. The transport knows nothing about clusters or their members.
 //!
-//! An endpoint dials every peer. It sends messages only on connections that it dialed and receives
-//! them only on connections that it accepted, so each connection has a single reader and a single
-//! order. Each message class has its own connection, so that entries and snapshot chunks never
-//! delay heartbeats and votes, even on a slow network.
+//! An endpoint dials every address that it sends to, and disconnects once that address is no longer
+//! used. It sends messages only on connections that it dialed and receives them only on connections
+//! that it accepted, so each connection has a single reader and a single order. Each message class
+//! has its own connection, so that entries and snapshot chunks never delay heartbeats and votes,
+//! even on a slow network.
 //!
 //! - **Sending** never blocks. If nothing is queued for the peer, the calling thread attempts a
 //!   non-blocking write. Any remaining bytes are passed to the peer's writer thread, and later
@@ -17,24 +18,22 @@
 //!   from the middle of a pipeline is more expensive than losing all of them.
 //! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs.
 //! - **Keepalives** check each connection end to end (`keepalive.rs`).
-//! - **The handshake** identifies both sides. Unknown peers are rejected, and both sides report the
-//!   reason.
+//! - **The handshake** checks the wire version. Both sides report a rejection and its reason.
 //! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
 //!   the handshake.
 //! - **External input** never causes a panic or an unbounded allocation.
 //!
-//! To read the source, start with the API in `endpoint.rs`. Messages are sent by `link.rs` and
-//! `writer.rs`, and received by `acceptor.rs` and `reader.rs`. `pending_connections.rs`, `handshakes.rs` and
-//! `inbound.rs` track accepted connections. `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs`
-//! establish connections to the addresses that `addresses.rs` selects, and `peers.rs` manages the
-//! set of peers. `connection_pool.rs`, `call.rs` and `identify.rs` send requests, and `tls.rs` implements
-//! encryption. `stream.rs` wraps a socket, and `platform.rs` contains the platform-specific code.
-//! `FORMAT.md` specifies the wire format.
+//! To read the source, start with the API in `endpoint.rs`. Messages are sent by `peers.rs`,
+//! `link.rs` and `writer.rs`, and received by `acceptor.rs` and `reader.rs`.
+//! `pending_connections.rs`, `handshakes.rs` and `inbound.rs` track accepted connections.
+//! `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs` establish connections.
+//! `connection_pool.rs` and `call.rs` send requests, and `tls.rs` implements encryption.
+//! `stream.rs` wraps a socket, and `platform.rs` contains the platform-specific code. `FORMAT.md`
+//! specifies the wire format.
 
 #![forbid(unsafe_code)]
 
 mod acceptor;
-mod addresses;
 mod attempt;
 mod call;
 mod connection_pool;
@@ -47,7 +46,6 @@ mod frame;
 pub mod fuzzing;
 mod handshakes;
 mod hello;
-mod identify;
 mod inbound;
 mod keepalive;
 mod link;
@@ -69,13 +67,11 @@ pub mod trust;
 mod wake;
 mod writer;
 
-pub use addresses::{Addresses, DialOutcome, Report};
 pub use call::Caller;
 pub use connection_pool::ConnectionPool;
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
-pub use hello::{Hello, WIRE_VERSION};
-pub use identify::identify;
+pub use hello::WIRE_VERSION;
 pub use options::Options;
 pub use shared::{Counts, Handler};
 #[cfg(feature = "tls")]

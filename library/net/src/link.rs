@@ -1,4 +1,4 @@
-//! The connection and frame queue for one peer and one message class.
+//! The connection and frame queue for one address and one message class.
 //!
 //! While the queue is empty, sending threads write directly to the connection, using non-blocking
 //! writes under the lock that keeps frames in order. When a frame does not fit, `queueing` is set.
@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
-use little_raft_core::ReplicaId;
 use little_raft_core::message::Class;
 
 use crate::stream::Stream;
@@ -36,15 +35,13 @@ pub(crate) struct Frame {
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub stream: Arc<Stream>,
-    /// The dialed address.
-    pub address: String,
     /// The session that encrypts frames, if TLS is enabled.
     pub session: Option<Session>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Link {
-    pub peer: ReplicaId,
+    pub address: String,
     pub class: Class,
     pub waker: Waker,
     /// Whether the writer thread has been started.
@@ -72,8 +69,6 @@ struct State {
 pub(crate) struct Signals {
     /// The thread must exit.
     pub stop: bool,
-    /// The address has changed, so the connection and any dial in progress are obsolete.
-    pub redial: bool,
     /// The connection broke.
     pub broken: bool,
     /// The peer is reachable again, so the next dial should skip the backoff.
@@ -85,9 +80,9 @@ pub(crate) struct Signals {
 }
 
 impl Link {
-    pub(crate) fn new(peer: ReplicaId, class: Class, max_queue_bytes: usize) -> io::Result<Self> {
+    pub(crate) fn new(address: &str, class: Class, max_queue_bytes: usize) -> io::Result<Self> {
         Ok(Self {
-            peer,
+            address: address.into(),
             class,
             waker: Waker::new()?,
             has_writer: AtomicBool::new(false),
@@ -173,7 +168,7 @@ impl Link {
         self.waker.wake();
     }
 
-    /// Skips the backoff, for example because the peer has just dialed this replica.
+    /// Skips the backoff, for example because the peer may just have started.
     pub(crate) fn dial_now(&self) {
         let mut state = self.state();
         if state.connection.is_none() {
@@ -182,27 +177,7 @@ impl Link {
         }
     }
 
-    /// Redials after the peer's recorded address has changed to `address`. An existing connection
-    /// to that address is kept.
-    pub(crate) fn redial_at(&self, address: &str) {
-        let mut state = self.state();
-        let is_there = |connection: &Connection| connection.address == address;
-        if !state.connection.as_ref().is_some_and(is_there) {
-            state.signals.redial = true;
-            // Subsequent frames are intended for the new address.
-            (state.connection, state.queueing) = (None, true);
-            self.waker.wake();
-        }
-    }
-
     // The methods below are for the writer thread.
-
-    /// Clears the signals that request a new dial. Called when a dial starts.
-    pub(crate) fn begins_to_dial(&self) {
-        let mut state = self.state();
-        state.signals.redial = false;
-        state.signals.broken = false;
-    }
 
     pub(crate) fn is_idle(&self) -> bool {
         self.state().queue.is_empty()
@@ -210,18 +185,6 @@ impl Link {
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.state().signals.stop
-    }
-
-    /// Returns whether the dial in progress is obsolete.
-    pub(crate) fn must_stop_dialing(&self) -> bool {
-        let signals = self.state().signals;
-        signals.stop || signals.redial
-    }
-
-    /// Returns whether the link has been signalled to stop or to dial immediately.
-    pub(crate) fn is_called(&self) -> bool {
-        let signals = self.state().signals;
-        signals.stop || signals.redial || signals.dial_now
     }
 
     /// Returns the signals and clears the one-shot ones.
@@ -237,7 +200,7 @@ impl Link {
         let mut state = self.state();
         let state = &mut *state;
         let Some(connection) = &mut state.connection else {
-            // The connection is broken or obsolete, so keep the queued frames for the next one.
+            // The connection is broken, so keep the queued frames for the next one.
             return state.take_signals();
         };
         let mut bytes: usize = batch.iter().map(Bytes::len).sum();
@@ -259,8 +222,8 @@ impl Link {
     /// Stores a new connection. Senders may write to it after the next [`Link::take`].
     pub(crate) fn connected(&self, connection: Connection) {
         let mut state = self.state();
-        state.signals.dial_now = false;
-        state.connection = (!state.signals.redial).then_some(connection);
+        (state.signals.dial_now, state.signals.broken) = (false, false);
+        state.connection = Some(connection);
     }
 
     /// Removes the broken connection. Drops any partially written frame, and the queued appends
@@ -272,13 +235,9 @@ impl Link {
     }
 
     /// Clears the queue of an unreachable peer, because the frames would be stale by the time it is
-    /// reachable. Keeps the queue if the address has changed, because the new address has not been
-    /// tried yet.
+    /// reachable.
     pub(crate) fn clear_queue(&self) -> u64 {
         let mut state = self.state();
-        if state.signals.redial {
-            return 0;
-        }
         state.queued_bytes = 0;
         std::mem::take(&mut state.queue).len() as u64
     }
@@ -307,7 +266,6 @@ impl State {
         let signals = self.signals;
         self.signals = Signals {
             stop: signals.stop,
-            redial: signals.redial,
             broken: signals.broken,
             ..Signals::default()
         };
@@ -346,11 +304,10 @@ mod tests {
     fn partial_frame_is_dropped_on_disconnect() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = std::net::TcpStream::connect(listener.local_addr().unwrap());
-        let link = Link::new(ReplicaId(2), Class::Bulk, usize::MAX);
+        let link = Link::new("peer", Class::Bulk, usize::MAX);
         let link = link.unwrap();
         link.connected(Connection {
             stream: Arc::new(stream.and_then(Stream::new).unwrap()),
-            address: String::new(),
             session: None,
         });
         link.take(&mut VecDeque::new());
@@ -365,7 +322,7 @@ mod tests {
 
     #[test]
     fn new_term_drops_queued_appends() {
-        let link = Link::new(ReplicaId(2), Class::Bulk, 1000).unwrap();
+        let link = Link::new("peer", Class::Bulk, 1000).unwrap();
         link.enter_term(1);
         link.send(frame(400, true));
         link.send(frame(100, false));
@@ -376,7 +333,7 @@ mod tests {
     /// sent.
     #[test]
     fn full_queue_drops_only_appends() {
-        let link = Link::new(ReplicaId(2), Class::Bulk, 1000);
+        let link = Link::new("peer", Class::Bulk, 1000);
         let link = link.unwrap();
         assert_eq!(link.send(frame(400, true)), 0);
         assert_eq!(link.send(frame(100, false)), 0);

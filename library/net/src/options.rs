@@ -38,6 +38,11 @@ pub struct Options {
     pub handshake_round_trip: Duration,
     /// The maximum number of incoming request connections. Additional connections are rejected.
     pub max_callers: usize,
+    /// The maximum number of incoming connections for messages, and of addresses to send to.
+    pub max_peers: usize,
+    /// The time after which the connections to an unused address are closed. An incoming connection
+    /// is closed after three times as long without data, because its host may have failed.
+    pub idle_timeout: Duration,
 }
 
 impl Default for Options {
@@ -58,6 +63,8 @@ impl Default for Options {
             max_handshakes: 64,
             handshake_round_trip: Duration::from_millis(25),
             max_callers: 256,
+            max_peers: 512,
+            idle_timeout: Duration::from_secs(10),
         }
     }
 }

@@ -10,21 +10,19 @@ use std::mem;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use crate::Reason;
 use crate::attempt::{Attempt, HandshakeError};
-use crate::hello::{Greeting, HandshakeReply};
+use crate::hello::{EndpointId, HandshakeReply};
 use crate::link::Link;
 use crate::shared::Shared;
-use crate::{Options, Reason, Rejection, Side};
 
 /// The reason why no connection was established.
 #[derive(Debug)]
 pub(crate) enum DialError {
     /// No replica responded, or the link stopped dialing.
     Unreachable(io::Error),
-    /// The remote replica rejected the connection.
-    Rejected(Rejection),
-    /// The remote replica is not the expected one.
-    Another(Rejection),
+    /// Either side rejected the other.
+    Rejected(Reason),
 }
 
 impl From<io::Error> for DialError {
@@ -33,30 +31,10 @@ impl From<io::Error> for DialError {
     }
 }
 
-/// Timeouts that apply to all attempts together.
-#[derive(Clone, Copy)]
-pub(crate) struct Limits {
-    /// The timeout for any attempt to connect.
-    pub connect: Duration,
-    /// The timeout for any attempt to complete the handshake.
-    pub handshake: Duration,
-}
-
-impl From<&Options> for Limits {
-    fn from(options: &Options) -> Self {
-        Self {
-            connect: options.connect_timeout,
-            handshake: options.handshake_timeout,
-        }
-    }
-}
-
 pub(crate) struct ParallelDial<'a> {
     link: &'a Link,
     shared: &'a Shared,
-    greeting: &'a Greeting,
-    /// The dialed name, which resolves to `targets`.
-    name: &'a str,
+    /// The addresses that the link's address resolves to.
     targets: Vec<SocketAddr>,
     /// The attempts in progress, oldest first.
     attempts: Vec<Attempt>,
@@ -70,18 +48,10 @@ pub(crate) struct ParallelDial<'a> {
 }
 
 impl<'a> ParallelDial<'a> {
-    pub(crate) fn new(
-        link: &'a Link,
-        shared: &'a Shared,
-        greeting: &'a Greeting,
-        name: &'a str,
-        targets: Vec<SocketAddr>,
-    ) -> Self {
+    pub(crate) fn new(link: &'a Link, shared: &'a Shared, targets: Vec<SocketAddr>) -> Self {
         Self {
             link,
             shared,
-            greeting,
-            name,
             targets,
             attempts: Vec::new(),
             started: 0,
@@ -91,18 +61,14 @@ impl<'a> ParallelDial<'a> {
         }
     }
 
-    /// Returns the first attempt whose answer passes `accept`.
-    pub(crate) fn run(
-        mut self,
-        limits: Limits,
-        accept: impl Fn(HandshakeReply) -> Result<(), HandshakeError>,
-    ) -> Result<Attempt, DialError> {
+    /// Returns the first attempt that is accepted, and the endpoint that has accepted it.
+    pub(crate) fn run(mut self) -> Result<(Attempt, EndpointId), DialError> {
         let begin = Instant::now();
         loop {
             if self.next().is_some_and(|next| next <= Instant::now()) {
                 self.begin();
             }
-            if let Some(accepted) = self.advance(&accept) {
+            if let Some(accepted) = self.advance() {
                 return Ok(accepted);
             }
             if self.attempts.is_empty() {
@@ -111,12 +77,12 @@ impl<'a> ParallelDial<'a> {
                     None => return Err(self.error),
                 }
             }
-            if self.link.must_stop_dialing() {
+            if self.link.is_stopped() {
                 return Err(DialError::Unreachable(ErrorKind::Interrupted.into()));
             }
             let limit = match self.connected() {
-                Some(_) => limits.handshake,
-                None => limits.connect,
+                Some(_) => self.shared.options.handshake_timeout,
+                None => self.shared.options.connect_timeout,
             };
             let end = begin + limit;
             if end <= Instant::now() {
@@ -142,48 +108,33 @@ impl<'a> ParallelDial<'a> {
         self.started += 1;
         self.next = Instant::now() + self.interval;
         self.interval = (self.interval * 2).min(self.shared.options.max_backoff);
-        match Attempt::begin(target, self.name, self.greeting, self.shared) {
+        match Attempt::begin(target, self.link, self.shared) {
             Ok(attempt) => self.attempts.push(attempt),
-            Err(error) => self.failed(target, error),
+            Err(error) => self.failed(error),
         }
     }
 
     /// Advances all attempts and returns the first one that is accepted.
-    fn advance(
-        &mut self,
-        accept: impl Fn(HandshakeReply) -> Result<(), HandshakeError>,
-    ) -> Option<Attempt> {
+    fn advance(&mut self) -> Option<(Attempt, EndpointId)> {
         for mut attempt in mem::take(&mut self.attempts) {
-            let answer = attempt.advance();
-            match answer.and_then(|answer| answer.map(&accept).transpose()) {
-                Ok(Some(())) => return Some(attempt),
+            match attempt.advance() {
+                Ok(Some(HandshakeReply::Welcome(endpoint))) => return Some((attempt, endpoint)),
+                Ok(Some(HandshakeReply::Rejected(text))) => {
+                    self.failed(Reason::ByPeer(text).into())
+                }
                 Ok(None) => self.attempts.push(attempt),
-                Err(error) => self.failed(attempt.target, error),
+                Err(error) => self.failed(error),
             }
         }
         None
     }
 
-    fn failed(&mut self, target: SocketAddr, error: HandshakeError) {
+    fn failed(&mut self, error: HandshakeError) {
         if matches!(self.error, DialError::Unreachable(_)) {
             self.error = match error {
                 HandshakeError::Io(kind) => DialError::Unreachable(kind.into()),
-                HandshakeError::Rejected(reason) => {
-                    DialError::Rejected(self.rejection(target, reason))
-                }
-                HandshakeError::Another(text) => {
-                    DialError::Another(self.rejection(target, Reason::ByPeer(text)))
-                }
+                HandshakeError::Rejected(reason) => DialError::Rejected(reason),
             };
-        }
-    }
-
-    fn rejection(&self, target: SocketAddr, reason: Reason) -> Rejection {
-        Rejection {
-            side: Side::Dialing,
-            peer: Some(self.link.peer),
-            address: target.to_string(),
-            reason,
         }
     }
 
@@ -195,9 +146,7 @@ impl<'a> ParallelDial<'a> {
     fn given_up(self) -> DialError {
         match (&self.error, self.connected()) {
             (DialError::Unreachable(_), None) => DialError::Unreachable(ErrorKind::TimedOut.into()),
-            (DialError::Unreachable(_), Some(silent)) => {
-                DialError::Rejected(self.rejection(silent.target, Reason::Unfinished))
-            }
+            (DialError::Unreachable(_), Some(_)) => DialError::Rejected(Reason::Unfinished),
             _ => self.error,
         }
     }

@@ -77,7 +77,6 @@ impl PendingConnection {
     fn give_up(&self, shared: &Shared) -> bool {
         shared.reject(Rejection {
             side: Side::Accepting,
-            peer: None,
             address: self.from.to_string(),
             reason: Reason::Unfinished,
         });

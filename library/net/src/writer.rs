@@ -10,7 +10,8 @@ use bytes::{Buf, Bytes};
 use little_raft_core::message::Class;
 use rustix::event::PollFlags;
 
-use crate::dial::{dial, query_others};
+use crate::dial::dial;
+use crate::hello::EndpointId;
 use crate::keepalive::Keepalive;
 use crate::link::{Connection, Link, Signals};
 use crate::parallel_dial::DialError;
@@ -18,49 +19,43 @@ use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{Options, Reason, Rejection, Side};
 
-/// The number of failed dials between queries to other members for the peer's address.
-const QUERY_EVERY: u32 = 10;
-
 /// Runs until the link is stopped.
 pub(crate) fn run(link: &Link, shared: &Shared) {
     let mut backoff = Backoff::new(&shared.options);
+    let mut last_endpoint = None;
     while wait_for_work(link, shared) {
         let began = Instant::now();
-        match dial(link, shared) {
-            Ok(connection) => {
+        let error = match dial(link, shared) {
+            Ok((connection, endpoint)) => {
                 let made = Instant::now();
+                last_endpoint = Some(endpoint);
                 // Retransmissions take longer on a link whose handshake was slow.
                 let timeout = shared.options.stall_timeout
                     + 2 * (made - began).min(shared.options.handshake_timeout);
-                if let Err(error) = serve(link, shared, connection, Keepalive::new(timeout)) {
-                    report_error(link, shared, &error);
-                }
+                let served = serve(link, shared, connection, Keepalive::new(timeout));
                 shared.count_dropped(link.disconnected());
                 backoff.ended_after(made.elapsed());
+                served.err()
             }
-            Err(error) => {
+            Err(DialError::Unreachable(error)) => {
                 shared.count_dropped(link.clear_queue());
                 backoff.failed();
-                match error {
-                    DialError::Unreachable(_) if link.must_stop_dialing() => {}
-                    DialError::Unreachable(error) => report_failed_dial(link, shared, &error),
-                    DialError::Rejected(rejection) | DialError::Another(rejection) => {
-                        backoff.rejected();
-                        shared.reject(rejection);
-                    }
+                if last_endpoint.is_some_and(|endpoint| has_crashed(shared, endpoint, &error)) {
+                    shared.handler.crashed(&link.address);
                 }
-                if link.class == Class::Urgent && backoff.failures % QUERY_EVERY == 2 {
-                    query_others(link, shared);
-                }
-                if backoff.next == backoff.max {
-                    shared.remove_lost_guest(link.peer);
-                }
+                Some(error)
             }
-        }
-        if link.is_stopped() {
+            Err(DialError::Rejected(reason)) => {
+                shared.count_dropped(link.clear_queue());
+                backoff.rejected();
+                reject(link, shared, reason.clone());
+                Some(io::Error::other(reason))
+            }
+        };
+        let Some(error) = error.filter(|_| !link.is_stopped()) else {
             return;
-        }
-        shared.handler.unreachable(link.peer);
+        };
+        shared.handler.unreachable(&link.address, &error);
         if !pause(link, shared, backoff.next()) {
             return;
         }
@@ -69,19 +64,8 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
 
 /// Only a refused connection indicates a crash. A reset, a timeout or a failed lookup may be caused
 /// by the network, and so may a refusal while the peer's own connections are open.
-fn report_failed_dial(link: &Link, shared: &Shared, error: &io::Error) {
-    let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
-    if is_refused && !shared.inbound.has_connection_from(link.peer) {
-        shared.handler.crashed(link.peer);
-    }
-    report_error(link, shared, error);
-}
-
-/// A snapshot connection is not reported, because it is not replaced until it is needed again.
-fn report_error(link: &Link, shared: &Shared, error: &io::Error) {
-    if link.class != Class::Snapshot {
-        shared.handler.disconnected(link.peer, error);
-    }
+fn has_crashed(shared: &Shared, peer: EndpointId, error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::ConnectionRefused && !shared.inbound.has_connection_from(peer)
 }
 
 /// Waits until a connection is needed. Snapshots are rare, so their connection is established on
@@ -113,7 +97,7 @@ fn pause(link: &Link, shared: &Shared, wait: Duration) -> bool {
             return false;
         }
         let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() || signals.dial_now || signals.redial {
+        if left.is_zero() || signals.dial_now {
             return true;
         }
         if link.waker.wait(None, Some(left)).is_err() {
@@ -124,22 +108,24 @@ fn pause(link: &Link, shared: &Shared, wait: Duration) -> bool {
 
 fn report(link: &Link, shared: &Shared, signals: Signals) {
     if let Some(bytes) = signals.too_big {
-        shared.reject(Rejection {
-            side: Side::Dialing,
-            peer: Some(link.peer),
-            address: "its address".into(),
-            reason: Reason::TooBig {
-                bytes,
-                limit: shared.options.max_frame_bytes,
-            },
-        });
+        let limit = shared.options.max_frame_bytes;
+        reject(link, shared, Reason::TooBig { bytes, limit });
     }
     if signals.lost {
-        shared.handler.unreachable(link.peer);
+        let error = io::Error::other("the send queue is full, or a message is too large");
+        shared.handler.unreachable(&link.address, &error);
     }
 }
 
-/// Writes queued frames until the connection fails or is obsolete.
+fn reject(link: &Link, shared: &Shared, reason: Reason) {
+    shared.reject(Rejection {
+        side: Side::Dialing,
+        address: link.address.clone(),
+        reason,
+    });
+}
+
+/// Writes queued frames until the connection fails or the link is stopped.
 fn serve(
     link: &Link,
     shared: &Shared,
@@ -152,7 +138,7 @@ fn serve(
     loop {
         let signals = link.take(&mut batch);
         report(link, shared, signals);
-        if signals.stop || signals.redial {
+        if signals.stop {
             return Ok(());
         }
         if signals.broken {
@@ -190,8 +176,6 @@ fn write(stream: &Stream, batch: &mut VecDeque<Bytes>) -> io::Result<usize> {
 /// The delay before the next dial.
 struct Backoff {
     next: Duration,
-    /// The number of failed dials since the last connection.
-    failures: u32,
     min: Duration,
     max: Duration,
 }
@@ -200,14 +184,12 @@ impl Backoff {
     fn new(options: &Options) -> Self {
         Self {
             next: Duration::ZERO,
-            failures: 0,
             min: options.min_backoff,
             max: options.max_backoff,
         }
     }
 
     fn failed(&mut self) {
-        self.failures = self.failures.wrapping_add(1);
         self.next = (self.next * 2).clamp(self.min, self.max);
     }
 
@@ -219,7 +201,7 @@ impl Backoff {
     /// immediately, while a short-lived one counts as a failure to avoid a busy loop.
     fn ended_after(&mut self, life: Duration) {
         if life > self.max {
-            (self.next, self.failures) = (Duration::ZERO, 0);
+            self.next = Duration::ZERO;
         } else {
             self.failed();
         }

@@ -10,26 +10,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::*;
-use little_raft_core::{Message, ReplicaId};
+use little_raft_core::Message;
 use little_raft_net::{BindError, Handler, Options, Tcp};
 
 #[test]
 fn message_and_reply_are_delivered() {
     let (one, two) = pair(Options::default());
-    one.tcp.send(ReplicaId(2), read(1, 2, 11));
+    one.send(&two.address, read(1, 2, 11));
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 11)]);
-    two.tcp.send(ReplicaId(1), read(2, 1, 12));
+    two.send(&one.address, read(2, 1, 12));
     assert_eq!(one.recorder.wait_messages(1), [read(2, 1, 12)]);
 }
 
 #[test]
 fn names_are_resolved() {
-    let (one, two) = (listen(), listen());
-    let port = two.local_addr().port();
-    let first = address(&one);
-    let one = start(one, hello(1), peers([(2, &format!("localhost:{port}"))]));
-    let two = start(two, hello(2), peers([(1, &first)]));
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
+    let (one, two) = pair(Options::default());
+    let port = two.tcp.local_addr().port();
+    one.send(&format!("localhost:{port}"), read(1, 2, 1));
     two.recorder.wait_messages(1);
 }
 
@@ -44,12 +41,12 @@ fn per_thread_order_is_preserved_under_load() {
     let (one, two) = pair(options);
     let senders: Vec<_> = (0..THREADS)
         .map(|thread| {
-            let tcp = one.tcp.clone();
+            let (tcp, address) = (one.tcp.clone(), two.address.clone());
             thread::spawn(move || {
                 for count in 0..EACH {
                     let number = thread * EACH + count;
                     let payload = Bytes::from(vec![thread as u8; (count as usize % 7) * 500]);
-                    tcp.send(ReplicaId(2), append(1, 2, number, payload));
+                    tcp.send(&address, &append(1, 2, number, payload));
                 }
             })
         })
@@ -72,7 +69,7 @@ fn large_messages_arrive_intact() {
     {
         let payload: Bytes = (0..size).map(|at: usize| ((at * 31) >> 3) as u8).collect();
         let sent = append(1, 2, number as u64, payload);
-        one.tcp.send(ReplicaId(2), sent.clone());
+        one.send(&two.address, sent.clone());
         let got = two.recorder.wait_messages(number + 1);
         assert!(got[number] == sent, "message of {size} bytes differs");
     }
@@ -84,10 +81,9 @@ fn oversized_message_is_dropped_and_reported() {
         max_frame_bytes: 1000,
         ..Options::default()
     });
-    one.tcp
-        .send(ReplicaId(2), append(1, 2, 1, vec![0; 2000].into()));
+    one.send(&two.address, append(1, 2, 1, vec![0; 2000].into()));
     one.recorder.wait_rejection("exceeds the limit of 1000");
-    one.tcp.send(ReplicaId(2), read(1, 2, 2));
+    one.send(&two.address, read(1, 2, 2));
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 2)]);
 }
 
@@ -99,7 +95,7 @@ fn full_queue_drops_appends_and_reports_peer() {
         fn deliver(&self, _: little_raft_core::Message) {
             drop(self.0.lock());
         }
-        fn unreachable(&self, _: ReplicaId) {}
+        fn unreachable(&self, _: &str, _: &std::io::Error) {}
     }
     let (one, two) = (
         listen_with(Options {
@@ -109,20 +105,14 @@ fn full_queue_drops_appends_and_reports_peer() {
         }),
         listen(),
     );
-    let (first, second) = (address(&one), address(&two));
     let stuck = Arc::new(Stuck(std::sync::Mutex::new(())));
     let held = stuck.0.lock().unwrap();
-    let two = two
-        .start(hello(2), peers([(1, &first)]), stuck.clone())
-        .unwrap();
-    let one = start(one, hello(1), peers([(2, &second)]));
+    let two = two.start(stuck.clone()).unwrap();
+    let (one, second) = (start(one), two.local_addr().to_string());
     for number in 0..400 {
-        one.tcp
-            .send(ReplicaId(2), append(1, 2, number, vec![0; 100_000].into()));
+        one.send(&second, append(1, 2, number, vec![0; 100_000].into()));
     }
-    one.recorder.wait("an unreachable report", |record| {
-        record.unreachable.contains(&ReplicaId(2)).then_some(())
-    });
+    one.wait_unreachable("queue is full", 1);
     assert!(one.tcp.counts().dropped > 10);
     drop(held);
     two.stop();
@@ -131,56 +121,43 @@ fn full_queue_drops_appends_and_reports_peer() {
 #[test]
 fn restarted_peer_is_redialed() {
     let (one, two) = pair(Options::default());
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
+    one.send(&two.address, read(1, 2, 1));
     two.recorder.wait_messages(1);
-    let (place, first) = (two.address.clone(), one.address.clone());
+    let place = two.address.clone();
     two.tcp.stop();
     drop(two);
-    one.recorder.wait("an unreachable report", |record| {
-        record.unreachable.contains(&ReplicaId(2)).then_some(())
-    });
+    one.wait_unreachable("refused", 1);
     let again = Tcp::bind(&place, Options::default()).unwrap();
-    let two = start(again, hello(2), peers([(1, &first)]));
+    let two = start(again);
     // The restarted peer dials this replica, which signals that it is reachable again.
-    two.tcp.send(ReplicaId(1), read(2, 1, 2));
+    two.send(&one.address, read(2, 1, 2));
     one.recorder.wait_messages(1);
     until("the restarted peer gets a message", || {
-        one.tcp.send(ReplicaId(2), read(1, 2, 3));
-        two.recorder.with(|record| !record.messages.is_empty())
-    });
-}
-
-/// A wrong address in a membership change must not cause quorum loss, because correcting the
-/// address requires a quorum.
-#[test]
-fn wrong_address_falls_back_to_former_address() {
-    let (one, two) = pair(Options::default());
-    one.tcp.set_peer(ReplicaId(2), "127.0.0.1:1").unwrap();
-    until("the peer is reached", || {
-        one.tcp.send(ReplicaId(2), read(1, 2, 1));
+        one.send(&two.address, read(1, 2, 3));
         two.recorder.with(|record| !record.messages.is_empty())
     });
 }
 
 #[test]
-fn moved_and_removed_peer_stays_reachable() {
-    let (one, two) = pair(Options::default());
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
-    two.recorder.wait_messages(1);
-    let elsewhere = listen();
-    one.tcp
-        .set_peer(ReplicaId(2), &address(&elsewhere))
-        .unwrap();
-    let moved = start(elsewhere, hello(2), peers([(1, &one.address)]));
-    one.tcp.send(ReplicaId(2), read(1, 2, 2));
-    assert_eq!(number(&moved.recorder.wait_messages(1)[0]), 2);
-    one.tcp.remove_peer(ReplicaId(2));
-    one.tcp.send(ReplicaId(2), read(1, 2, 3));
-    assert_eq!(number(&moved.recorder.wait_messages(2)[1]), 3);
-    drop((two, moved));
-    until("the removed peer is dropped", || {
-        !one.tcp.peers().contains(&ReplicaId(2))
-    });
+fn unused_address_is_no_longer_dialed() {
+    let one = start(listen_with(Options {
+        idle_timeout: Duration::from_millis(500),
+        ..Options::default()
+    }));
+    one.send("127.0.0.1:1", read(1, 2, 1));
+    one.wait_unreachable("refused", 1);
+    until("the address is dropped", || one.tcp.peers().is_empty());
+}
+
+#[test]
+fn number_of_addresses_is_bounded() {
+    let one = start(listen_with(Options {
+        max_peers: 1,
+        ..Options::default()
+    }));
+    one.send("127.0.0.1:1", read(1, 2, 1));
+    one.send("127.0.0.1:2", read(1, 3, 1));
+    one.wait_unreachable("too many peers", 1);
 }
 
 #[test]
@@ -208,16 +185,13 @@ fn stop_joins_all_threads_promptly() {
         frame_timeout: hour,
         ..Options::default()
     });
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
-    one.tcp
-        .send(ReplicaId(2), piece(1, 2, 1, vec![0; 1000].into()));
+    one.send(&two.address, read(1, 2, 1));
+    one.send(&two.address, piece(1, 2, 1, vec![0; 1000].into()));
     two.recorder.wait_messages(2);
     // One connection stalls in its handshake, and one peer never responds.
     let _silent = std::net::TcpStream::connect(&two.address).unwrap();
     let deaf = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    two.tcp
-        .set_peer(ReplicaId(3), &deaf.local_addr().unwrap().to_string())
-        .unwrap();
+    two.send(&deaf.local_addr().unwrap().to_string(), read(2, 3, 1));
     two.tcp.stop();
     // Every thread held a reference to the handler through the shared state.
     drop(two.tcp);
@@ -248,7 +222,7 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
             }
             self.0.deliver(message);
         }
-        fn unreachable(&self, _: ReplicaId) {}
+        fn unreachable(&self, _: &str, _: &std::io::Error) {}
     }
     let options = Options {
         max_queue_bytes: 200 << 20,
@@ -256,16 +230,16 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
         ..Options::default()
     };
     let (one, two) = (listen_with(options), listen());
-    let (first, second) = (address(&one), address(&two));
     let recorder = Arc::new(Recorder::default());
     let gate = Arc::new(Gate(recorder.clone()));
-    let _two = two.start(hello(2), peers([(1, &first)]), gate).unwrap();
-    let one = start(one, hello(1), peers([(2, &second)]));
+    let second = address(&two);
+    let _two = two.start(gate).unwrap();
+    let one = start(one);
     let data = Bytes::from(vec![1; 1 << 20]);
     for number in 0..100 {
-        one.tcp.send(ReplicaId(2), big(number, data.clone()));
+        one.send(&second, big(number, data.clone()));
     }
-    one.tcp.send(ReplicaId(2), read(1, 2, URGENT));
+    one.send(&second, read(1, 2, URGENT));
     let all = recorder.wait_messages(101);
     assert_eq!(number(&all[0]), URGENT);
     assert!(all[1..].iter().map(number).eq(0..100));
@@ -282,11 +256,11 @@ struct Way {
 /// A connection whose greeting has been read but not forwarded.
 struct Held {
     stream: TcpStream,
-    greeting: [u8; 53],
+    greeting: [u8; 21],
 }
 
 impl Way {
-    /// Returns replicas 1 and 2, and the proxy that is the only route from 1 to 2.
+    /// Returns replicas 1 and 2, and the proxy through which 1 has started to send a message to 2.
     fn between_two() -> (End, End, Self) {
         let options = Options {
             // The handshake timeout must not close connections in this test.
@@ -302,8 +276,9 @@ impl Way {
             to: address(&two),
             silent: Vec::new(),
         };
-        let one = start(one, hello(1), peers([(2, &there)]));
-        let two = start(two, hello(2), peers([(1, "127.0.0.1:1")]));
+        let one = start(one);
+        let two = start(two);
+        one.send(&there, read(1, 2, 1));
         (one, two, way)
     }
 
@@ -315,9 +290,9 @@ impl Way {
                 return false;
             };
             stream.set_nonblocking(false).unwrap();
-            let mut greeting = [0; 53];
+            let mut greeting = [0; 21];
             stream.read_exact(&mut greeting).unwrap();
-            const PURPOSE: usize = 48;
+            const PURPOSE: usize = 16;
             match greeting[PURPOSE] {
                 0 => next = Some(Held { stream, greeting }),
                 _ => self.silent.push(stream),
@@ -328,10 +303,10 @@ impl Way {
     }
 
     /// Forwards a greeting to replica 2 and waits for its welcome.
-    fn greet(&self, held: &Held) -> (TcpStream, [u8; 45]) {
+    fn greet(&self, held: &Held) -> (TcpStream, [u8; 21]) {
         let mut stream = TcpStream::connect(&self.to).unwrap();
         stream.write_all(&held.greeting).unwrap();
-        let mut answer = [0; 45];
+        let mut answer = [0; 21];
         stream.read_exact(&mut answer).unwrap();
         (stream, answer)
     }
@@ -347,11 +322,10 @@ impl Way {
 /// Simulates a firewall that silently drops part of the handshake.
 #[test]
 fn stalled_handshake_is_retried_concurrently() {
-    let (one, two, mut way) = Way::between_two();
+    let (_one, two, mut way) = Way::between_two();
     let _silent = way.next();
     let second = way.next();
     way.carry(second);
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
     two.recorder.wait_messages(1);
 }
 
@@ -362,10 +336,12 @@ fn second_greeting_keeps_first_connection_open() {
     let (one, two, mut way) = Way::between_two();
     let (first, second) = (way.next(), way.next());
     way.carry(first);
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
     two.recorder.wait_messages(1);
     let _late = way.greet(&second);
-    one.tcp.send(ReplicaId(2), read(1, 2, 2));
+    one.send(
+        &way.listener.local_addr().unwrap().to_string(),
+        read(1, 2, 2),
+    );
     two.recorder.wait_messages(2);
     assert!(one.recorder.with(|record| record.unreachable.is_empty()));
 }

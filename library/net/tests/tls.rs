@@ -13,8 +13,7 @@ use std::time::Duration;
 use authority::{Authority, Issued, Side};
 use bytes::Bytes;
 use common::*;
-use little_raft_core::ReplicaId;
-use little_raft_net::{Caller, Options, Tls, identify};
+use little_raft_net::{Caller, Options, Tls};
 
 /// A temporary directory for certificates, which is deleted on drop.
 struct Folder(PathBuf);
@@ -37,13 +36,11 @@ fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
     Some(Tls::from_files(&own.certificate, &own.key, authority))
 }
 
-/// Returns replicas 1 and 2, configured as each other's peers.
 fn pair(first: Option<Tls>, second: Option<Tls>) -> (End, End) {
     let one = listen().secured_by(first);
     let two = listen().secured_by(second);
-    let (first, second) = (address(&one), address(&two));
-    let one = start(one, hello(1), peers([(2, &second)]));
-    let two = start(two, hello(2), peers([(1, &first)]));
+    let one = start(one);
+    let two = start(two);
     (one, two)
 }
 
@@ -62,7 +59,7 @@ fn messages_of_every_size_arrive_in_order() {
         })
         .collect();
     for message in &sent {
-        one.tcp.send(ReplicaId(2), message.clone());
+        one.send(&two.address, message.clone());
     }
     assert!(two.recorder.wait_messages(sent.len()) == sent);
     assert_eq!(one.tcp.counts().dropped, 0);
@@ -100,10 +97,10 @@ fn invalid_certificate_is_reported_on_both_sides() {
     ];
     for (bad, said_by_good, said_by_bad) in cases {
         let (one, two) = pair(good.clone(), bad);
+        two.send(&one.address, read(2, 1, 1));
+        one.send(&two.address, read(1, 2, 1));
         one.recorder.wait_rejection(said_by_good);
         two.recorder.wait_rejection(said_by_bad);
-        two.tcp.send(ReplicaId(1), read(2, 1, 1));
-        one.tcp.send(ReplicaId(2), read(1, 2, 1));
         let arrived = |end: &End| end.recorder.with(|record| record.messages.len());
         assert_eq!((arrived(&one), arrived(&two)), (0, 0));
     }
@@ -120,11 +117,12 @@ fn separate_client_and_server_certificates_work() {
         for_servers(name).map(|it| it.dial_with(client.certificate, client.key))
     };
     let (one, two) = pair(for_both("one"), for_both("two"));
-    one.tcp.send(ReplicaId(2), read(1, 2, 1));
-    two.tcp.send(ReplicaId(1), read(2, 1, 1));
+    one.send(&two.address, read(1, 2, 1));
+    two.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
     two.recorder.wait_messages(1);
-    let (three, _four) = pair(for_servers("three"), for_servers("four"));
+    let (three, four) = pair(for_servers("three"), for_servers("four"));
+    four.send(&three.address, read(4, 3, 1));
     three.recorder.wait_rejection("replace its certificate");
 }
 
@@ -135,23 +133,17 @@ fn rotated_certificates_apply_to_new_connections() {
     let after = Authority::new(&folder.0.join("after"));
     let own = before.issue("own");
     let one = listen().secured_by(tls(&own, &before));
-    let one = start(one, hello(1), peers([]));
+    let one = start(one);
     let wait = Duration::from_secs(20);
     let old = tls(&before.issue("client"), &before);
     let new = tls(&after.issue("client"), &after);
-    assert_eq!(
-        identify(&one.address, wait, old.as_ref()).unwrap(),
-        hello(1)
-    );
-    identify(&one.address, wait, new.as_ref()).unwrap_err();
+    Caller::dial(&one.address, wait, old.as_ref()).unwrap();
+    assert!(Caller::dial(&one.address, wait, new.as_ref()).is_err());
     let issued = after.issue("own");
     fs::copy(issued.certificate, &own.certificate).unwrap();
     fs::copy(issued.key, &own.key).unwrap();
     fs::copy(after.certificate(), before.certificate()).unwrap();
-    assert_eq!(
-        identify(&one.address, wait, new.as_ref()).unwrap(),
-        hello(1)
-    );
+    Caller::dial(&one.address, wait, new.as_ref()).unwrap();
 }
 
 #[test]
@@ -159,9 +151,11 @@ fn revocation_file_without_crl_is_rejected() {
     let folder = Folder::new("revoked");
     let ours = Authority::new(&folder.0);
     let own = tls(&ours.issue("own"), &ours);
-    let one = start(listen().secured_by(own.clone()), hello(1), peers([]));
+    let one = start(listen().secured_by(own.clone()));
     let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
-    let error = identify(&one.address, Duration::from_secs(20), wrong.as_ref()).unwrap_err();
+    let error = Caller::dial(&one.address, TIMEOUT, wrong.as_ref())
+        .err()
+        .unwrap();
     assert!(error.to_string().contains("contains no CRL"), "{error}");
 }
 
@@ -213,7 +207,7 @@ fn flood_from_same_address_spares_active_handshake() {
     let authority = Authority::new(&folder.0);
     let certificates = tls(&authority.issue("one"), &authority);
     let listener = listen_with(patient()).secured_by(certificates.clone());
-    let one = start(listener, hello(1), peers([]));
+    let one = start(listener);
     let honest = Relayed::dial(certificates);
     // The endpoint must respond before the flood starts.
     let answered = || {
@@ -244,22 +238,21 @@ fn handshake_flood_does_not_disrupt_peers() {
         ..patient()
     };
     let listener = listen_with(options).secured_by(certificates.clone());
-    let nowhere = "127.0.0.1:1";
-    let one = start(listener, hello(1), peers([(2, nowhere), (3, nowhere)]));
-    let peer = |id| {
+    let one = start(listener);
+    let peer = || {
         let listener = listen().secured_by(certificates.clone());
-        start(listener, hello(id), peers([(1, &one.address)]))
+        start(listener)
     };
-    let two = peer(2);
-    two.tcp.send(ReplicaId(1), read(2, 1, 1));
+    let two = peer();
+    two.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
     let client_hello = Relayed::dial(certificates.clone()).client_hello;
     let _flood = flood(&one.address, &[&client_hello]);
-    two.tcp.send(ReplicaId(1), read(2, 1, 2));
+    two.send(&one.address, read(2, 1, 2));
     one.recorder.wait_messages(2);
-    let three = peer(3);
+    let three = peer();
     until("the new peer's message arrives", || {
-        three.tcp.send(ReplicaId(1), read(3, 1, 3));
+        three.send(&one.address, read(3, 1, 3));
         one.recorder.with(|record| record.messages.len() > 2)
     });
 }

@@ -7,8 +7,8 @@ use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use little_raft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
-    VoteKind,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
+    Stamp, VoteKind,
 };
 use little_raft_core::{
     Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Message,
@@ -315,8 +315,16 @@ fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {
     })
 }
 
+fn ping(u: &mut Unstructured<'_>) -> Result<Ping> {
+    Ok(Ping {
+        source: address(u)?,
+        target: address(u)?,
+        missing: list(u, id)?,
+    })
+}
+
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
-    Ok(match u.int_in_range(0..=19)? {
+    Ok(match u.int_in_range(0..=22)? {
         0 => Body::RequestVote(RequestVote {
             number: number(u)?,
             kind: vote_kind(u)?,
@@ -365,6 +373,9 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         16 => Body::LaterIncarnation(number(u)?),
         17 => Body::BeginLogAfter(base(u)?.into()),
         19 => Body::ReleaseEntries(number(u)?),
+        20 => Body::Stopped,
+        21 => Body::Ping(ping(u)?.into()),
+        22 => Body::Pong(ping(u)?.into(), list(u, |u| Ok((id(u)?, address(u)?)))?),
         18 => Body::Readmit {
             of: number(u)?,
             last: position(u)?,

@@ -78,7 +78,7 @@ fn entries_are_not_durable_before_their_write_returns() {
     let storages = [(); 3].map(|()| PausingStorage::default());
     let replicas = [1, 2, 3].map(|id| {
         Replica::builder(id)
-            .members([(1, ""), (2, ""), (3, "")])
+            .members([(1, "1"), (2, "2"), (3, "3")])
             .storage(storages[id as usize - 1].clone())
             .cluster(hub.link(id))
             .options(|options| options.timeout = TIMEOUT)

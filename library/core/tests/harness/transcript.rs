@@ -128,6 +128,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::Answer(_, None) => "Answer (failed)".into(),
         Body::Answer(_, Some(answer)) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
+        Body::Stopped | Body::Ping(_) | Body::Pong(..) => unreachable!("only the engine sends it"),
         Body::Replaced(version) => format!("Replaced in membership v{version}"),
     }
 }

@@ -1,5 +1,6 @@
 //! The engine, which connects the Raft core to pending requests. This file contains the main loop.
 
+mod addresses;
 mod leader_timers;
 mod readmission;
 mod setup;
@@ -8,6 +9,7 @@ mod stall;
 mod users;
 mod versions;
 
+use std::collections::BTreeMap;
 use std::mem;
 
 use little_raft_core::message::Body;
@@ -19,7 +21,7 @@ use little_raft_core::{
 use self::leader_timers::LeaderTimers;
 use self::stall::Stall;
 use self::versions::VersionReporter;
-use crate::address_changes::AddressChanges;
+use crate::addresses::{AddressBook, AddressChanges};
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Rejected;
@@ -85,7 +87,10 @@ pub struct Engine<M: RawStateMachine> {
     has_digests: bool,
     versions: VersionReporter,
 
+    addresses: AddressBook,
     address_changes: AddressChanges,
+    /// The recent warnings about misconfigured peers, and when each may be repeated.
+    peer_warnings: BTreeMap<String, u64>,
     compaction: Compaction,
     snapshot_sender: SnapshotSender,
     events: EventCollector,
@@ -110,15 +115,15 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
             EngineInput::Scrubbed(finding) => self.repair_in_place(now, finding),
-            EngineInput::Found(id, address) => {
-                self.address_changes.found(now, &self.raft, id, address)
-            }
             EngineInput::Rejected(rejected) => self.rejected(rejected),
             EngineInput::Skip(command) => {
                 self.propose_internal(now, EntryKind::Skip, command.to_bytes());
             }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
+                if let Input::Unreachable(peer) = input {
+                    self.addresses.handle_unreachable(now.monotonic, peer);
+                }
                 self.events.inspect_input(&input);
                 self.raft.step(now, input);
             }
@@ -155,6 +160,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.queries.repeat_at(),
             self.leader_timers_due(),
             self.next_version_report().map(|(_, at)| at),
+            self.addresses.deadline(),
             self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
@@ -173,6 +179,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.reads.send(now, &mut self.raft);
         self.request_version_barrier(now);
         self.pass_on_outputs(now);
+        self.update_addresses(now);
         self.changes
             .complete_decided(now, &self.raft, &mut self.outputs.ended);
         // Check the deadlines last, so that a request whose outcome has just become known does not
@@ -314,6 +321,8 @@ impl<M: RawStateMachine> Engine<M> {
     fn message(&mut self, now: Now, message: Box<Message>) {
         let (from, term) = (message.from, message.term);
         let time = match &message.body {
+            Body::Ping(ping) => return self.handle_ping(now, &message, ping),
+            Body::Pong(ping, found) => return self.handle_pong(now, &message, &ping.target, found),
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };

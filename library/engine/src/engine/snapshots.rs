@@ -141,7 +141,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.outputs.apply.push(ApplyWork::Install(base));
     }
 
-    fn effective_timeout_nanos(&self) -> u64 {
+    pub(super) fn effective_timeout_nanos(&self) -> u64 {
         self.raft.election_timeout().as_nanos() as u64
     }
 }

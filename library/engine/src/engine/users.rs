@@ -126,24 +126,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.changes.add(now, request);
     }
 
-    /// Proposes the new addresses of members that have moved. A failed proposal is retried later.
-    pub(super) fn record_address_changes(&mut self, now: Now) {
-        let changes = self.address_changes.changes(now, &self.raft);
-        if changes.is_empty() {
-            return;
-        }
-        let (answer, _nobody_waits) = Responder::new();
-        let request = ChangeRequest {
-            changes,
-            // Several followers may propose the leader's address.
-            expecting: Some(self.raft.membership().version),
-            within: self.config.timeout,
-            awaits_voters: false,
-            answer,
-        };
-        self.change_members(now, request);
-    }
-
     /// Starts a leadership transfer. It times out after two election timeouts: one for the target
     /// to catch up, and one for the election.
     pub(super) fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {

@@ -35,3 +35,9 @@ impl Abandoned for ClientError {
         Self::Unknown("the client's thread panicked".into())
     }
 }
+
+impl Abandoned for std::io::Error {
+    fn abandoned() -> Self {
+        Self::other("the request was dropped without a response")
+    }
+}

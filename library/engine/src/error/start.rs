@@ -33,7 +33,7 @@ pub enum StartError {
     },
     /// A member's address is invalid, or is shared with another member.
     #[error(
-        "member {id} has an invalid address {address:?}; use a host:port that no other member has"
+        "member {id} has an invalid address {address:?}; use one that no other member has, which is a host:port for TCP"
     )]
     BadAddress {
         /// The id of the member.

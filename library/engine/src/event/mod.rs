@@ -61,18 +61,18 @@ pub enum Event {
     /// The minimum round-trip time from this leader to the given follower, measured over one
     /// second.
     RoundTrip(ReplicaId, Duration),
-    /// The given number of bytes is about to be sent to the given replica. The data is dropped if
-    /// that replica is unreachable.
+    /// A message of approximately this many bytes is about to be sent to the given replica. It is
+    /// dropped if that replica is unreachable.
     Sent(ReplicaId, usize),
-    /// The given number of bytes was received from the given replica.
+    /// A message of approximately this many bytes was received from the given replica.
     Received(ReplicaId, usize),
     /// Messages to the given replica may have been lost. The event repeats for as long as that
     /// replica is unreachable.
     Unreachable(ReplicaId),
-    /// The TCP transport has lost or cannot establish a connection to the given replica, for the
-    /// given reason. The event occurs at most once per minute for each replica.
+    /// The transport cannot reach the given replica, for the given reason. The event occurs at most
+    /// once per minute for each replica.
     Disconnected(ReplicaId, Arc<str>),
-    /// The TCP transport has connected to a replica that was reported as disconnected.
+    /// A replica that was reported as disconnected has responded.
     Reconnected(ReplicaId),
     /// The given follower responds, but has stored no new data for five election timeouts.
     FollowerStalled(ReplicaId),

@@ -1,17 +1,14 @@
 //! Lets a member without a log find its cluster among its peers.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft_core::{Membership, ReplicaId};
 
 use super::decision::{Directory, Facts, is_in_wrong_cluster, original_of};
 use super::{Bootstrap, Stored};
-use crate::client::BlockingClient;
 use crate::client::request::PeerReply;
-use crate::repair::{MemberFile, MemberFileWriter, RemotePeers};
+use crate::repair::{MemberFile, MemberFileWriter};
 
 const FOREIGN_PEERS_MAX: usize = 16;
 
@@ -33,7 +30,7 @@ pub enum ClusterCheck {
     Duplicate(ReplicaId),
 }
 
-/// The latest addresses from which other clusters have dialed this member. They are the only peers
+/// The latest addresses from which other clusters have pinged this member. They are the only peers
 /// that a sole initial member can query, so they are kept across a repair.
 #[derive(Clone, Default)]
 pub struct ForeignPeers(Arc<Mutex<VecDeque<String>>>);
@@ -49,32 +46,6 @@ impl ForeignPeers {
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl RemotePeers {
-    /// A timeout for [`probe`](Self::probe) that covers a new connection on a slow network.
-    pub const SLOW_PROBE: Duration = Duration::from_secs(10);
-
-    /// Queries all addresses concurrently, and returns the replies that arrive in time.
-    pub fn probe<'a>(
-        &self,
-        addresses: impl IntoIterator<Item = &'a String>,
-        timeout: Duration,
-    ) -> Vec<PeerReply> {
-        let deadline = Instant::now() + timeout;
-        let (sender, replies) = mpsc::channel();
-        for address in addresses {
-            let client = BlockingClient::for_peer(self.0.clone(), address);
-            let (sender, thread) = (sender.clone(), thread::Builder::new());
-            let query = move || client.peer_info().map(|peer_info| sender.send(peer_info));
-            if let Err(error) = thread.name("raft-probe".into()).spawn(query) {
-                tracing::warn!(%error, "cannot query the peer at {address}");
-            }
-        }
-        drop(sender);
-        let time_left = || deadline.saturating_duration_since(Instant::now());
-        std::iter::from_fn(|| replies.recv_timeout(time_left()).ok()).collect()
     }
 }
 
@@ -115,7 +86,7 @@ impl Bootstrap {
     }
 
     /// Checks that a running replica was started for the right cluster. Call it periodically while
-    /// the log is empty, and after a foreign peer has dialed. `probe` queries the given peers.
+    /// the log is empty, and after a foreign peer has pinged. `probe` queries the given peers.
     pub fn check_cluster(
         &self,
         writer: &MemberFileWriter,

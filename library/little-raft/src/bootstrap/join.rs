@@ -12,7 +12,7 @@ use little_raft_engine::error::StartError;
 use crate::client::blocking::after;
 use crate::client::request::{Failure, JoinRequest, Request};
 use crate::client::router::exchange;
-use crate::transport::Cluster;
+use crate::transport::Requester;
 
 /// The timeout of the request for a replica's cluster id.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,7 +28,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// Each address is tried at least once, and no new round of attempts starts after `timeout`.
 /// Retries are safe, because joining is idempotent.
 pub(crate) fn join(
-    cluster: &dyn Cluster,
+    requester: &Requester,
     addresses: &[String],
     joiner: Option<&JoinRequest>,
     timeout: Duration,
@@ -40,7 +40,7 @@ pub(crate) fn join(
     loop {
         let mut errors = Vec::new();
         for address in addresses {
-            match attempt(cluster, address, joiner, addresses.len() > 1) {
+            match attempt(requester, address, joiner, addresses.len() > 1) {
                 Ok(Ok(cluster_id)) => return Ok(cluster_id),
                 Ok(Err(Failure::TooOld(cluster_version))) => {
                     let binary_version = joiner.map_or(0, |joiner| joiner.version);
@@ -71,12 +71,12 @@ pub(crate) fn join(
 }
 
 fn attempt(
-    cluster: &dyn Cluster,
+    requester: &Requester,
     address: &str,
     joiner: Option<&JoinRequest>,
     has_alternatives: bool,
 ) -> io::Result<Result<u64, Failure>> {
-    let identify = || call::<PeerReply>(cluster, address, &Request::PeerInfo, IDENTIFY_TIMEOUT);
+    let identify = || call::<PeerReply>(requester, address, &Request::PeerInfo, IDENTIFY_TIMEOUT);
     let Some(joiner) = joiner else {
         return Ok(identify()?.map(|peer_info| peer_info.cluster));
     };
@@ -88,7 +88,7 @@ fn attempt(
         }
     }
     call(
-        cluster,
+        requester,
         address,
         &Request::Join(joiner.clone()),
         ADD_TIMEOUT,
@@ -96,14 +96,14 @@ fn attempt(
 }
 
 fn call<T: Codec>(
-    cluster: &dyn Cluster,
+    requester: &Requester,
     address: &str,
     request: &Request,
     timeout: Duration,
 ) -> io::Result<Result<T, Failure>> {
     Ok(
         match exchange(
-            cluster,
+            requester,
             address,
             request.encode_with(timeout, None),
             timeout,

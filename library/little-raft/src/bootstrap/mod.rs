@@ -53,7 +53,7 @@ pub struct Bootstrap {
     pub is_self_healing: bool,
     /// Whether an initial member waits for all others before it bootstraps a cluster.
     pub waits_for_all: bool,
-    /// The members of other clusters that have dialed this replica.
+    /// The members of other clusters that have pinged this replica.
     pub foreign_peers: ForeignPeers,
 }
 

@@ -30,51 +30,33 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.members.iter().any(|member| member.id == self.id) {
             return Err(StartError::NotAMember { id: self.id });
         }
-        if self.cluster.is_none() {
-            self.check_addresses()?;
-        }
+        self.check_addresses()?;
         if !self.joins {
             self.check_witnesses()?;
         }
         self.timing.check().map_err(StartError::Config)
     }
 
-    /// Checks the data directory and the ports before the replica contacts its peers,
-    /// so that `start` reports their errors, and an unusable replica is not added to a cluster.
-    pub(super) fn check_resources(&self) -> Result<(), StartError> {
-        #[cfg(feature = "net")]
-        if self.cluster.is_none() {
-            let identity = little_raft_core::Identity {
-                cluster: 0,
-                replica: self.id,
-                directory_id: 0,
-                incarnation: 0,
-                initial_members: Vec::new(),
-            };
-            drop(self.bind_tcp(&identity, false)?);
-            self.tls
-                .iter()
-                .try_for_each(little_raft_net::Tls::check)
-                .map_err(|error| StartError::Cluster(error.into()))?;
-        }
-        if !self.has_custom_storage {
-            let dir = self.chosen_data_dir();
-            if !dir.is_dir() {
-                // The cluster may still reject the replica, which must leave nothing behind.
-                super::state_dir::create(&dir)?;
-                std::fs::remove_dir(&dir).map_err(StorageError::from)?;
-            }
+    /// Checks the data directory before the replica contacts its peers, so that `start` reports the
+    /// error, and an unusable replica is not added to a cluster.
+    pub(super) fn check_data_dir(&self) -> Result<(), StartError> {
+        let dir = self.chosen_data_dir();
+        if !self.has_custom_storage && !dir.is_dir() {
+            // The cluster may still reject the replica, which must leave nothing behind.
+            super::state_dir::create(&dir)?;
+            std::fs::remove_dir(&dir).map_err(StorageError::from)?;
         }
         Ok(())
     }
 
-    /// Checks that the addresses are distinct and that the TCP transport can dial them.
+    /// Checks that the addresses are distinct and that the transport can use them.
     fn check_addresses(&self) -> Result<(), StartError> {
-        if let Some(address) = self
-            .address
-            .iter()
-            .find(|address| !is_host_and_port(address))
-        {
+        let is_usable = |address: &str| match self.cluster {
+            None => is_host_and_port(address),
+            // A sole member needs no address.
+            Some(_) => !address.is_empty() || (self.members.len() == 1 && !self.joins),
+        };
+        if let Some(address) = self.address.iter().find(|address| !is_usable(address)) {
             let (id, address) = (self.id, address.clone());
             return Err(StartError::BadAddress { id, address });
         }
@@ -82,7 +64,7 @@ impl<M: RawStateMachine> Builder<M> {
             let mut others = self.members[..at].iter();
             let is_taken =
                 others.any(|other| canonical_address(&other.address) == canonical_address(address));
-            if !is_host_and_port(address) || is_taken {
+            if !is_usable(address) || is_taken {
                 let (id, address) = (*id, address.clone());
                 return Err(StartError::BadAddress { id, address });
             }

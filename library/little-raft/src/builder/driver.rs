@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use little_raft_engine::error::{StartError, StopReason};
 use little_raft_engine::raw::RawStateMachine;
 
-use super::command_bytes_max;
-use super::host::RealHost;
+use super::host::{Factory, RealHost};
+use super::{Builder, command_bytes_max};
 use crate::node::{Node, Step};
 use crate::repair::{Corruption, HealError};
 use crate::replica::Replica;
@@ -36,7 +36,10 @@ pub(super) struct Driver<M: RawStateMachine> {
 }
 
 impl<M: RawStateMachine> Driver<M> {
-    pub(super) fn start(mut host: RealHost<M>) -> Result<Replica<M>, StartError> {
+    pub(super) fn start(
+        mut settings: Builder<M>,
+        factory: Factory<M>,
+    ) -> Result<Replica<M>, StartError> {
         // Spawn the thread first, so that a spawn failure does not leak running workers.
         let (sender, receiver) = mpsc::sync_channel::<Self>(1);
         let thread = thread::Builder::new().name("raft".into());
@@ -44,20 +47,26 @@ impl<M: RawStateMachine> Driver<M> {
             .spawn(move || receiver.recv().map(Self::run))
             .map_err(|error| StartError::Thread(error.into()))?;
 
-        let settings = &mut host.settings;
-        let message_bytes_max = settings.peers().0.max_message_bytes();
+        let (mut cluster, has_hosts) = (settings.transport()?, settings.cluster.take().is_none());
+        let message_bytes_max = cluster.max_message_bytes();
         let runtime = settings.create_runtime(message_bytes_max);
-        let has_hosts = settings.cluster.is_none();
         let replica = Replica::new(
             runtime.clone(),
             command_bytes_max(message_bytes_max),
             has_hosts,
         );
         replica.serve_clients(crate::serving::answer);
-        if let Some(custom) = settings.cluster.take() {
-            settings.cluster = Some(settings.start_cluster(custom, Inbox::new(runtime.clone()))?);
-        }
-        let node = Node::new(settings.plan_bootstrap(), settings.healing.clone());
+        let bootstrap = settings.plan_bootstrap();
+        Arc::get_mut(&mut cluster)
+            .expect("transport should not be shared before it starts")
+            .start(Inbox::new(&bootstrap.settings.address, runtime.clone()))
+            .map_err(|error| StartError::Cluster(error.into()))?;
+        let node = Node::new(bootstrap, settings.healing.clone());
+        let host = RealHost {
+            peers: settings.peers_through(cluster),
+            settings,
+            factory,
+        };
         let mut driver = Self {
             node,
             host,
@@ -76,7 +85,7 @@ impl<M: RawStateMachine> Driver<M> {
     fn start_locally(&mut self) -> Result<(), StartError> {
         while self.engine.is_none() && self.waiting.is_none() {
             if self.node.needs_peers() {
-                return self.host.settings.check_resources();
+                return self.host.settings.check_data_dir();
             }
             self.step()?;
         }
@@ -115,7 +124,10 @@ impl<M: RawStateMachine> Driver<M> {
         }
         self.check_stop()?;
         let step = self.node.step(&mut self.host);
-        match step.and_then(|opened| self.host.settings.start_engine(&self.runtime, *opened)) {
+        let RealHost {
+            settings, peers, ..
+        } = &mut self.host;
+        match step.and_then(|opened| settings.start_engine(&self.runtime, peers, *opened)) {
             Step::Opened(engine) => {
                 self.engine = Some(engine);
                 self.waiting = None;

@@ -1,12 +1,10 @@
 //! The settings for repairs.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use super::Builder;
-use crate::builtin::Dialer;
 use crate::options::HealingOptions;
-use crate::repair::{Healing, RemotePeers};
+use crate::repair::Healing;
 
 use little_raft_engine::raw::RawStateMachine;
 
@@ -69,23 +67,5 @@ impl<M: RawStateMachine> Builder<M> {
             Some(layout) => (layout.dir.clone(), layout.state.clone()),
             None => (self.chosen_data_dir(), vec![self.state_dir()]),
         }
-    }
-
-    /// Returns a client for the other members, whose requests fail once the replica is stopped.
-    pub(super) fn peers(&self) -> RemotePeers {
-        self.peers_through(self.dialer())
-    }
-
-    pub(super) fn dialer(&self) -> Dialer {
-        #[cfg(feature = "net")]
-        return Dialer::new(self.tls.clone());
-        #[cfg(not(feature = "net"))]
-        return Dialer::default();
-    }
-
-    /// Like [`peers`](Self::peers), with the dialer to use unless the transport is custom.
-    pub(super) fn peers_through(&self, dialer: Dialer) -> RemotePeers {
-        let cluster = self.cluster.clone().unwrap_or_else(|| Arc::new(dialer));
-        RemotePeers(Arc::new(self.stopping.wrap(cluster)))
     }
 }

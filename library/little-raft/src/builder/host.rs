@@ -13,20 +13,22 @@ use super::Builder;
 use crate::bootstrap::{Bootstrap, Settings, join};
 use crate::builtin::WalStorage;
 use crate::client::request::{JoinRequest, PeerReply};
+use crate::clock;
 use crate::node::Host;
 use crate::random::random;
-use crate::repair::Peers;
-use crate::{clock, transport};
+use crate::repair::{Peers, RemotePeers};
 
 /// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 
 /// Creates or opens a state machine, given its directory.
-type Factory<M> = Box<dyn FnMut(&Path) -> Result<M, StorageError> + Send>;
+pub(super) type Factory<M> = Box<dyn FnMut(&Path) -> Result<M, StorageError> + Send>;
 
 pub(super) struct RealHost<M> {
     pub(super) settings: Builder<M>,
     pub(super) factory: Factory<M>,
+    /// The started transport.
+    pub(super) peers: RemotePeers,
 }
 
 impl<M> RealHost<M> {
@@ -59,7 +61,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         addresses: &BTreeSet<String>,
         timeout: Duration,
     ) -> Result<Vec<PeerReply>, StartError> {
-        let replies = self.settings.peers().probe(addresses, timeout);
+        let replies = self.peers.probe(addresses, timeout);
         if self.settings.stopping.is_cancelled() {
             return Err(StartError::Stopped(StopReason::Requested));
         }
@@ -81,7 +83,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
             }),
         };
         join(
-            &*self.settings.peers().0,
+            &self.peers.0,
             &bootstrap.addresses,
             request.as_ref(),
             options.join_timeout,
@@ -89,7 +91,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
     }
 
     fn peers(&self) -> impl Peers {
-        self.settings.peers()
+        self.peers.clone()
     }
 
     fn new_directory_id(&self) -> u64 {
@@ -98,16 +100,6 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
 
     fn now(&self) -> Now {
         clock::now()
-    }
-}
-
-impl<M> Drop for RealHost<M> {
-    /// Ensures that a custom transport is dropped here, and not later by an abandoned request.
-    fn drop(&mut self) {
-        self.settings.stopping.cancel();
-        if let Some(cluster) = &mut self.settings.cluster {
-            transport::exclusive(cluster);
-        }
     }
 }
 

@@ -36,7 +36,8 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Describes this replica as an initial member. Returns `None` if it is joining or has a custom
-    /// storage, or if its member list or member file will prevent it from starting.
+    /// storage, or if its member list or member file will prevent it from starting. Drop the
+    /// result before starting the replica, because it shares the transport.
     pub fn initial_member(&self) -> Option<InitialMember> {
         let is_listed = self.members.iter().any(|member| member.id == self.id);
         if self.joins || self.bootstrap.wait_to_be_added || self.has_custom_storage || !is_listed {
@@ -51,7 +52,7 @@ impl<M: RawStateMachine> Builder<M> {
             log_dir: self.chosen_data_dir(),
             state: self.member_paths().1,
             addresses: self.plan_bootstrap().known_addresses(file.as_ref()),
-            peers: self.peers(),
+            peers: self.peers_through(self.transport().ok()?),
         })
     }
 }

@@ -4,7 +4,6 @@
 //! `driver.rs` runs that node.
 
 mod checks;
-mod cluster;
 mod driver;
 mod healing;
 mod host;
@@ -23,7 +22,6 @@ use little_raft_core::{Config, Member, Message, ReplicaId, Timing};
 use little_raft_net::Tls;
 
 use self::driver::Driver;
-use self::host::RealHost;
 use self::state_dir::Layout;
 use crate::bootstrap::ForeignPeers;
 use crate::cancel::Cancellation;
@@ -35,11 +33,11 @@ use crate::partition::Partition;
 use crate::random::random;
 #[cfg(feature = "recorder")]
 use crate::recorder::RecordFiles;
-use crate::repair::Healing;
+use crate::repair::{Healing, RemotePeers};
 use crate::replica::Replica;
 use crate::runtime::{AuxWriters, RaftThread, RecordWriter, Runtime, RuntimeSettings};
 use crate::skip::SkipMarkers;
-use crate::transport::{Cluster, Inbox};
+use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
@@ -97,7 +95,7 @@ pub struct Builder<M> {
     has_custom_storage: bool,
     cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "internals")]
-    partition: Option<Partition>,
+    partition: Partition,
     listener: Option<Listener>,
     adjust: Option<Box<dyn Fn(&mut Config) + Send>>,
     machine: PhantomData<fn(M)>,
@@ -134,7 +132,7 @@ impl<M: RawStateMachine> Builder<M> {
             has_custom_storage: false,
             cluster: None,
             #[cfg(feature = "internals")]
-            partition: None,
+            partition: Partition::default(),
             listener: None,
             adjust: None,
             machine: PhantomData,
@@ -191,8 +189,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
     /// Defaults to its address in the membership.
     ///
-    /// With TCP, a replica can restart at a new address. Its peers switch to the new address as
-    /// soon as the replica responds there, and the cluster updates the membership once the old
+    /// A replica can restart at a new address, on any transport. Its peers switch to the new address
+    /// as soon as the replica responds there, and the cluster updates the membership once the old
     /// address has been unresponsive for ten election timeouts. Leave the list of initial
     /// [`members`](Self::members) unchanged.
     pub fn address(mut self, address: impl Into<String>) -> Self {
@@ -384,9 +382,29 @@ impl<M: RawStateMachine> Builder<M> {
                  no member file prevents a second bootstrap"
             );
         }
-        Driver::start(RealHost {
-            settings: self,
-            factory: Box::new(factory),
+        Driver::start(self, Box::new(factory))
+    }
+
+    /// Returns the custom transport or a new TCP transport, which has not been started.
+    fn transport(&self) -> Result<Arc<dyn Cluster>, StartError> {
+        match &self.cluster {
+            Some(custom) => Ok(custom.clone()),
+            #[cfg(feature = "net")]
+            None => Ok(Arc::new(crate::transport::TcpCluster::new(
+                self.listen.clone(),
+                self.tls.clone(),
+            ))),
+            #[cfg(not(feature = "net"))]
+            None => Err(StartError::FeatureDisabled("cluster (feature `net`)")),
+        }
+    }
+
+    /// Returns a client for the other members, whose requests fail once the replica is stopped.
+    fn peers_through(&self, cluster: Arc<dyn Cluster>) -> RemotePeers {
+        let cancellation = self.stopping.clone();
+        RemotePeers(Requester {
+            cluster,
+            cancellation,
         })
     }
 
@@ -397,6 +415,8 @@ impl<M: RawStateMachine> Builder<M> {
             chunk_bytes: self.chunk_bytes(message_bytes_max),
             stopping: self.stopping.clone(),
             bootstrap: self.plan_bootstrap(),
+            #[cfg(feature = "internals")]
+            partition: self.partition.clone(),
         };
         let observer = Observer::new(self.id, self.listener.clone());
         Arc::new(Runtime::new(self.id, self.timing, observer, settings))
@@ -406,6 +426,7 @@ impl<M: RawStateMachine> Builder<M> {
     fn start_engine(
         &mut self,
         runtime: &Arc<Runtime<M>>,
+        peers: &RemotePeers,
         opened: Opened<M>,
     ) -> Result<RaftThread<M>, StartError> {
         let record = self.record_writer();
@@ -427,26 +448,26 @@ impl<M: RawStateMachine> Builder<M> {
                  ignoring the configured members in favor of the stored membership"
             );
         }
-        let cluster = match self.cluster.clone() {
-            Some(custom) => custom,
-            None => self.bind_tcp(&identity, is_recovered)?,
-        };
+        let cluster = peers.0.cluster.clone();
         let is_durable = M::Kind::durable(&machine).is_some();
         let config = self.configure(config, is_durable, cluster.max_message_bytes());
         self.engine.random = crate::random::random() as u32;
-        let parts = replica.begin(machine, config, self.engine, self.applier, clock::now())?;
+        let now = clock::now();
+        let mut parts = replica.begin(machine, config, self.engine, self.applier, now)?;
+        // After quorum-loss recovery, do not contact the members of the old cluster.
+        let mut members = self.members.clone();
+        members.retain(|member| !is_recovered || member.id == self.id);
+        parts
+            .engine
+            .configure_addresses(now, self.address.clone(), &members);
 
-        let peers = self.peers_through(self.dialer().without_reuse());
-        let member_file = member_file.map(|writer| (writer, peers));
+        let member_file = member_file.map(|writer| (writer, peers.clone()));
         let aux_writers = AuxWriters {
             record,
             markers,
             member_file,
         };
-        runtime.start(parts, aux_writers, || match self.cluster {
-            Some(_) => Ok(cluster),
-            None => self.start_cluster(cluster, Inbox::new(runtime.clone())),
-        })
+        runtime.start(parts, aux_writers, cluster)
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
@@ -558,7 +579,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Routes the replica's messages through `partition`, so that a test can disconnect it.
     pub fn partition(mut self, partition: &Partition) -> Self {
-        self.partition = Some(partition.clone());
+        self.partition = partition.clone();
         self
     }
 

@@ -1,6 +1,5 @@
 //! Blocking requests that are retried until their outcome is known.
 
-use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use super::request::{Failure, Request};
 use super::router::Router;
 use super::session::ClientSession;
 use crate::command::EncodedCommand;
-use crate::transport::Cluster;
+use crate::transport::Requester;
 
 /// The backoff between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
@@ -26,11 +25,11 @@ pub(crate) struct BlockingClient {
 
 impl BlockingClient {
     pub(crate) fn new(
-        cluster: Arc<dyn Cluster>,
+        requester: Requester,
         addresses: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
         Self {
-            router: Router::new(cluster, addresses.into_iter().map(Into::into).collect()),
+            router: Router::new(requester, addresses.into_iter().map(Into::into).collect()),
             session: ClientSession::default(),
         }
     }

@@ -25,12 +25,12 @@ use little_raft_net::Tls;
 pub(crate) use self::blocking::BlockingClient;
 use self::blocking::{after, read};
 use self::request::Request;
-#[cfg(feature = "net")]
-use crate::builtin::Dialer;
 use crate::command::encode;
 use crate::members::MemberChange;
 use crate::pool::{Pool, SubmitError};
-use crate::transport::Cluster;
+#[cfg(feature = "net")]
+use crate::transport::TcpCluster;
+use crate::transport::{Cluster, Requester};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The documentation of [`Client`] states this limit.
@@ -78,14 +78,14 @@ impl<M: RawStateMachine> Client<M> {
     /// One reachable address is enough, because the client discovers the others from that replica.
     #[cfg(feature = "net")]
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self::with_cluster(addresses, Dialer::default())
+        Self::with_cluster(addresses, TcpCluster::new(Vec::new(), None))
     }
 
     /// Creates a client like [`new`](Self::new), for replicas that use [TLS](crate::Builder::tls).
     /// The replicas must trust the client's certificate.
     #[cfg(feature = "tls")]
     pub fn with_tls(addresses: impl IntoIterator<Item = impl Into<String>>, tls: Tls) -> Self {
-        Self::with_cluster(addresses, Dialer::new(Some(tls)))
+        Self::with_cluster(addresses, TcpCluster::new(Vec::new(), Some(tls)))
     }
 
     /// Creates a client that uses a custom transport, which must implement [`Cluster::request`].
@@ -94,7 +94,7 @@ impl<M: RawStateMachine> Client<M> {
         addresses: impl IntoIterator<Item = impl Into<String>>,
         cluster: impl Cluster,
     ) -> Self {
-        let mut blocking = BlockingClient::new(Arc::new(cluster), addresses);
+        let mut blocking = BlockingClient::new(Requester::new(cluster), addresses);
         blocking.router.pins_instance = true;
         Self {
             blocking: Arc::new(blocking),

@@ -3,20 +3,20 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::{Codec, InstanceId};
 
 use super::request::{Failure, Request};
-use crate::transport::Cluster;
+use crate::transport::Requester;
 
 /// The timeout of a single attempt. When it expires, the client tries another replica, because the
 /// current one may be partitioned.
 const ATTEMPT: Duration = Duration::from_secs(5);
 /// The additional time that the response may take in transit.
-const TRANSIT: Duration = Duration::from_millis(500);
+pub(crate) const TRANSIT: Duration = Duration::from_millis(500);
 /// The timeout of the probe that precedes the first request to a replica. If no replica responds
 /// in time, the next search waits for as long as an attempt.
 const PROBE: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const PROBE: Duration = Duration::from_secs(1);
 /// A router that sends all requests to the same replica until a request fails, and then switches to
 /// the next reachable replica.
 pub(crate) struct Router {
-    cluster: Arc<dyn Cluster>,
+    requester: Requester,
     /// The addresses that the user supplied, which are never removed.
     seeds: Vec<String>,
     state: Mutex<State>,
@@ -42,14 +42,14 @@ struct State {
 }
 
 impl Router {
-    pub(super) fn new(cluster: Arc<dyn Cluster>, seeds: Vec<String>) -> Self {
+    pub(super) fn new(requester: Requester, seeds: Vec<String>) -> Self {
         let state = Mutex::new(State {
             known: seeds.clone().into(),
             current: None,
             is_slow: false,
         });
         Self {
-            cluster,
+            requester,
             seeds,
             state,
             pins_instance: false,
@@ -64,12 +64,12 @@ impl Router {
         let current = self.lock().current.clone();
         let address = current.map_or_else(|| self.find_replica(time), Ok)?;
         let request = request.encode_with(time, self.instance.get().copied());
-        let (bytes, limit) = (request.len(), self.cluster.max_message_bytes());
+        let (bytes, limit) = (request.len(), self.requester.cluster.max_message_bytes());
         if bytes > limit {
             let text = format!("request is too large ({bytes} bytes, limit: {limit})");
             return Err(Failure::Rejected(text));
         }
-        let response = exchange(&*self.cluster, &address, request, time + TRANSIT);
+        let response = exchange(&self.requester, &address, request, time + TRANSIT);
         let at = |text| format!("{address}: {text}");
         let failure = match response.unwrap_or_else(|error| Err(failure_of(&error))) {
             Err(Failure::Transient(text)) => Failure::Transient(at(text)),
@@ -89,7 +89,7 @@ impl Router {
         timeout: Duration,
     ) -> Result<Bytes, Failure> {
         let response = exchange(
-            &*self.cluster,
+            &self.requester,
             address,
             request.encode_with(timeout, self.instance.get().copied()),
             timeout,
@@ -111,7 +111,7 @@ impl Router {
         };
         for address in known {
             let probe = Request::Addresses.encode_with(time, None);
-            let error = match exchange(&*self.cluster, &address, probe, timeout) {
+            let error = match exchange(&self.requester, &address, probe, timeout) {
                 Ok(Ok(reply)) => {
                     let (instance, members) = Codec::from_bytes(reply).unwrap_or_default();
                     let Err(reason) = self.check_instance(instance) else {
@@ -184,14 +184,17 @@ impl fmt::Debug for Router {
 }
 
 /// Sends an encoded request, and decodes the response. The outer error means that no running
-/// replica responded. Its error kinds are the same as for [`Cluster::request`].
+/// replica responded. Its error kinds are the same as for [`Requester::call`].
 pub(crate) fn exchange(
-    cluster: &dyn Cluster,
+    requester: &Requester,
     address: &str,
     request: Bytes,
     timeout: Duration,
 ) -> io::Result<Result<Bytes, Failure>> {
-    let response = cluster.request(address, request, timeout)?;
+    decode_response(requester.call(address, request, timeout)?)
+}
+
+pub(crate) fn decode_response(response: Bytes) -> io::Result<Result<Bytes, Failure>> {
     if response.is_empty() {
         let text = "the replica is not running";
         return Err(io::Error::new(ErrorKind::ConnectionRefused, text));

@@ -1,15 +1,17 @@
 //! The requests that a stopped member sends to its peers.
 
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::time::Duration;
 
-use crate::client::request::PeerReply;
 use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
 
 use super::HealError;
+use super::requests::PROBE;
 use crate::client::BlockingClient;
-use crate::client::request::{Demotion, Failure};
-use crate::transport::Cluster;
+use crate::client::blocking::{after, read};
+use crate::client::request::{Demotion, Failure, PeerReply, Request};
+use crate::client::router::{TRANSIT, decode_response};
+use crate::transport::Requester;
 
 /// Access to the other members. Each method makes one attempt, and fails with
 /// [`HealError::Waiting`] if a retry may succeed.
@@ -34,19 +36,43 @@ type Snapshot = (SnapshotMeta, Box<dyn Read>);
 
 /// The peers that are reachable through a transport.
 #[derive(Clone)]
-pub struct RemotePeers(pub(crate) Arc<dyn Cluster>);
+pub struct RemotePeers(pub(crate) Requester);
 
 impl RemotePeers {
+    /// A timeout for [`probe`](Self::probe) that covers a new connection on a slow network.
+    pub const SLOW_PROBE: Duration = Duration::from_secs(10);
+
     /// Connects over TCP, without TLS.
-    #[cfg(feature = "internals")]
+    #[cfg(all(feature = "internals", feature = "net"))]
     pub fn tcp() -> Self {
-        Self(Arc::new(crate::builtin::Dialer::default()))
+        Self(Requester::new(crate::transport::TcpCluster::new(
+            Vec::new(),
+            None,
+        )))
     }
 
     /// Connects over TCP, with TLS.
     #[cfg(all(feature = "internals", feature = "tls"))]
     pub fn tls(tls: little_raft_net::Tls) -> Self {
-        Self(Arc::new(crate::builtin::Dialer::new(Some(tls))))
+        Self(Requester::new(crate::transport::TcpCluster::new(
+            Vec::new(),
+            Some(tls),
+        )))
+    }
+
+    /// Queries all addresses concurrently, and returns the replies that arrive in time.
+    pub fn probe<'a>(
+        &self,
+        addresses: impl IntoIterator<Item = &'a String>,
+        timeout: Duration,
+    ) -> Vec<PeerReply> {
+        let request = Request::PeerInfo.encode_with(PROBE, None);
+        let addresses = addresses.into_iter().map(String::as_str);
+        let responses = self
+            .0
+            .broadcast(addresses, &request, PROBE + TRANSIT, after(timeout));
+        let decode = |response| read(decode_response(response).ok()?.ok()?).ok();
+        responses.into_iter().filter_map(decode).collect()
     }
 
     fn client(&self, peer: &Member) -> BlockingClient {

@@ -1,7 +1,6 @@
 //! The requests that a stopped member sends during a repair.
 
 use std::io::{self, Read};
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::request::PeerReply;
@@ -10,15 +9,15 @@ use little_raft_core::{Codec, Identity, Membership, ReplicaId, SnapshotMeta};
 
 use crate::client::blocking::{BlockingClient, after, read};
 use crate::client::request::{Demotion, Failure, Request};
-use crate::transport::Cluster;
+use crate::transport::Requester;
 
 /// The time after which an unresponsive replica is considered down.
-const PROBE: Duration = Duration::from_secs(2);
+pub(super) const PROBE: Duration = Duration::from_secs(2);
 
 impl BlockingClient {
     /// Returns a client for idempotent requests to one peer, which needs no search for a replica.
-    pub(crate) fn for_peer(cluster: Arc<dyn Cluster>, address: &str) -> Self {
-        let client = Self::new(cluster, [address]);
+    pub(crate) fn for_peer(requester: Requester, address: &str) -> Self {
+        let client = Self::new(requester, [address]);
         client.router.select(address, Vec::new());
         client
     }
@@ -107,7 +106,7 @@ mod tests {
     use little_raft_core::Message;
 
     use super::*;
-    use crate::transport::Inbox;
+    use crate::transport::{Cluster, Inbox, Reply};
 
     /// A follower at a round-trip time of 1 s. The request and its read barrier take three.
     struct DistantFollower;
@@ -117,24 +116,26 @@ mod tests {
             Ok(())
         }
 
-        fn send(&self, _: ReplicaId, _: Box<Message>) {}
+        fn send(&self, _: &str, _: Box<Message>) {}
 
         fn max_message_bytes(&self) -> usize {
             usize::MAX
         }
 
-        fn request(&self, _: &str, _: Bytes, timeout: Duration) -> io::Result<Bytes> {
+        fn request(&self, _: &str, _: Bytes, timeout: Duration, reply: Reply) {
             if timeout <= Duration::from_secs(3) {
-                return Err(io::ErrorKind::TimedOut.into());
+                return reply(Err(io::ErrorKind::TimedOut.into()));
             }
-            Ok(Ok::<_, Failure>(Membership::default().to_bytes()).to_bytes())
+            reply(Ok(
+                Ok::<_, Failure>(Membership::default().to_bytes()).to_bytes()
+            ));
         }
     }
 
     #[test]
     fn distant_follower_counts_as_caught_up() {
         assert!(
-            BlockingClient::for_peer(Arc::new(DistantFollower), "a")
+            BlockingClient::for_peer(Requester::new(DistantFollower), "a")
                 .committed_members()
                 .is_some()
         );

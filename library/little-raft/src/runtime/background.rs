@@ -35,6 +35,8 @@ pub(super) struct Background<M: RawStateMachine> {
     member_file: Option<Worker<M, (MemberFileWriter, RemotePeers)>>,
     /// Whether the membership has changed since the last update of the member file was started.
     has_new_members: bool,
+    /// Whether a member of another cluster has pinged this replica since the last check.
+    has_foreign_peer: bool,
     last_chunk: Option<Instant>,
     next_tick: u64,
 }
@@ -66,6 +68,7 @@ impl<M: RawStateMachine> Background<M> {
             recorder: recorder.map(|it| Worker::new(runtime, recorder_pool, (it, false))),
             member_file,
             has_new_members: false,
+            has_foreign_peer: false,
             last_chunk: None,
             next_tick: 0,
         }
@@ -106,6 +109,12 @@ impl<M: RawStateMachine> Background<M> {
     pub(super) fn members_changed(&mut self) {
         self.has_new_members = true;
         self.poll_member_file();
+    }
+
+    /// Schedules a check whether the cluster at `address` is the right one for this replica.
+    pub(super) fn check_foreign_peer(&mut self, address: String) {
+        self.runtime.settings.bootstrap.foreign_peers.add(address);
+        self.has_foreign_peer = true;
     }
 
     /// Records the stop reason, if it affects the next start.
@@ -161,10 +170,7 @@ impl<M: RawStateMachine> Background<M> {
         if std::mem::take(&mut self.has_new_members) || must_retry {
             worker.push(|runtime, (writer, _)| member_file::update(runtime, writer));
         }
-        let is_requested = self
-            .runtime
-            .needs_cluster_check
-            .swap(false, Ordering::Acquire);
+        let is_requested = std::mem::take(&mut self.has_foreign_peer);
         if is_requested || (idle >= PROBE_INTERVAL && self.runtime.status.get().last == 0) {
             worker.push(|runtime, (writer, peers)| {
                 member_file::check_cluster(runtime, writer, peers)

@@ -26,6 +26,7 @@
 mod background;
 mod downloads;
 mod member_file;
+mod network;
 mod pause;
 mod queue;
 mod raft_thread;
@@ -36,12 +37,12 @@ mod stop;
 mod workers;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, Input, Message, ReplicaId, Timing};
+use little_raft_core::{Entry, ReplicaId, Timing};
 
 use self::background::Background;
 use self::pause::Blocked;
@@ -54,12 +55,13 @@ use crate::bootstrap::Bootstrap;
 use crate::cancel::Cancellation;
 use crate::clock;
 use crate::latch::Latch;
+use crate::pool::Pool;
 use crate::repair::{Healing, MemberFileWriter, RemotePeers};
 use crate::shared_status::SharedStatus;
 use crate::skip::SkipMarkers;
-use crate::transport::{Cluster, Deliver};
-use little_raft_engine::error::{self, ReadError, StartError, StopReason, StorageError};
-use little_raft_engine::event::{Event, Observer};
+use crate::transport::Cluster;
+use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
+use little_raft_engine::event::Observer;
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
@@ -75,6 +77,8 @@ pub(crate) struct RuntimeSettings {
     /// Set when a stop is requested.
     pub(crate) stopping: Cancellation,
     pub(crate) bootstrap: Bootstrap,
+    #[cfg(feature = "internals")]
+    pub(crate) partition: crate::partition::Partition,
 }
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
@@ -88,7 +92,7 @@ pub(crate) struct AuxWriters {
 }
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
-type RequestHandler = Box<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
+type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The transport. It is shared between the Raft thread and the log thread, because the log thread
 /// acknowledges entries directly after syncing them. Sending never blocks.
@@ -112,14 +116,15 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     apply: Queue<ApplyWork<M>>,
     /// Set when a read encounters corruption.
     needs_scan: AtomicBool,
-    /// Set when a member of another cluster dials this replica.
-    needs_cluster_check: AtomicBool,
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
     downloads: downloads::Downloads,
     pub(crate) observer: Observer,
     /// The handler for client requests, which is set once the replica has a handle.
     request_handler: OnceLock<RequestHandler>,
+    requests: Arc<Pool>,
+    /// A copy of the engine's routes, for the log thread and the transport.
+    routes: Mutex<Vec<(ReplicaId, Arc<str>)>>,
     /// The threads that the Raft thread joins when the engine ends.
     workers: Mutex<Vec<JoinHandle<()>>>,
     /// Set when the engine has ended.
@@ -145,12 +150,13 @@ impl<M: RawStateMachine> Runtime<M> {
             log: Queue::new(EXTERNAL_LIMITS),
             apply: Queue::new(EXTERNAL_LIMITS),
             needs_scan: AtomicBool::new(false),
-            needs_cluster_check: AtomicBool::new(false),
             blocked: Mutex::default(),
             status: Arc::new(SharedStatus::new(id, timing)),
             downloads: downloads::Downloads::default(),
             observer,
             request_handler: OnceLock::new(),
+            requests: Pool::on_demand("raft-respond", network::REQUESTS_MAX),
+            routes: Mutex::default(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
             started: Latch::new(),
@@ -160,12 +166,12 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Starts the workers of a new engine, and returns the loop that the Raft thread must run. Any
-    /// previous loop must have returned. `connect` returns the started transport.
+    /// previous loop must have returned.
     pub(crate) fn start(
         self: &Arc<Self>,
         parts: ReplicaParts<M>,
         aux_writers: AuxWriters,
-        connect: impl FnOnce() -> Result<SharedCluster, StartError>,
+        cluster: SharedCluster,
     ) -> Result<RaftThread<M>, StartError> {
         let ReplicaParts {
             mut engine,
@@ -193,19 +199,16 @@ impl<M: RawStateMachine> Runtime<M> {
             .and_then(|(writer, _)| writer.last_repair());
         self.status.engine_started(&engine, &applier, repair);
 
-        let started = connect().and_then(|cluster| {
-            let acknowledgments = cluster.clone();
-            self.spawn("raft-log", move |runtime| {
-                workers::write_log(runtime, log, &acknowledgments)
-            })
+        let acknowledgments = cluster.clone();
+        let write_log =
+            move |runtime: &Arc<Self>| workers::write_log(runtime, log, &acknowledgments);
+        let apply = move |runtime: &Arc<Self>| {
+            workers::apply(runtime, applier, &snapshots, markers.as_ref())
+        };
+        self.spawn("raft-log", write_log)
+            .and_then(|()| self.spawn("raft-apply", apply))
+            .inspect_err(|_| self.end_workers())
             .map_err(|error| StartError::Thread(error.into()))?;
-            self.spawn("raft-apply", move |runtime| {
-                workers::apply(runtime, applier, &snapshots, markers.as_ref())
-            })
-            .map_err(|error| StartError::Thread(error.into()))?;
-            Ok(cluster)
-        });
-        let cluster = started.inspect_err(|_| self.end_workers())?;
         let background = Background::new(self, files, scrubber, record, member_file);
         Ok(RaftThread::new(self.clone(), engine, cluster, background))
     }
@@ -300,56 +303,6 @@ impl<M: RawStateMachine> Runtime<M> {
         };
         if let ApplyWork::Read(task) = rejected {
             task.fail(error);
-        }
-    }
-}
-
-impl<M: RawStateMachine> Deliver for Runtime<M> {
-    fn message(&self, message: Box<Message>) {
-        let bytes = message.bytes();
-        // Raft tolerates lost messages.
-        let _ = self.inbox.offer(EngineInput::message(message), bytes);
-    }
-
-    fn unreachable(&self, peer: ReplicaId) {
-        self.emit(&Event::Unreachable(peer));
-        let input = Input::Unreachable(peer);
-        let _ = self.inbox.offer(EngineInput::Raft(input), 0);
-    }
-
-    fn crashed(&self, peer: ReplicaId) {
-        // If this input is dropped, the election timeout still applies.
-        let _ = self.inbox.offer(EngineInput::Raft(Input::Crashed(peer)), 0);
-    }
-
-    fn rejected(&self, rejected: error::Rejected) {
-        // This input can safely be dropped, because the next rejected connection reports the same
-        // reason.
-        let _ = self.inbox.offer(EngineInput::Rejected(rejected), 0);
-    }
-
-    fn found(&self, peer: ReplicaId, address: &str) {
-        // This input can safely be dropped, because the next connection reports the address again.
-        let _ = self
-            .inbox
-            .offer(EngineInput::Found(peer, address.into()), 0);
-    }
-
-    fn foreign_peer(&self, address: &str) {
-        self.settings.bootstrap.foreign_peers.add(address.into());
-        self.needs_cluster_check.store(true, Ordering::Release);
-    }
-
-    fn call(&self, request: Bytes) -> Option<Bytes> {
-        if !self.status.is_running() {
-            return None;
-        }
-        self.request_handler.get()?(request)
-    }
-
-    fn emit(&self, event: &Event) {
-        if self.status.record(event) {
-            self.observer.emit(event);
         }
     }
 }

@@ -19,10 +19,8 @@ pub(crate) struct RaftThread<M: RawStateMachine> {
     engine: Engine<M>,
     cluster: SharedCluster,
     background: Background<M>,
-    /// The membership version that was last passed to the transport.
-    members_version: u64,
-    /// The instance id that was last passed to the member file.
-    instance: Option<InstanceId>,
+    /// The membership version and the instance id that were last passed to the member file.
+    recorded: (u64, Option<InstanceId>),
     scheduler: Scheduler<M>,
 }
 
@@ -38,8 +36,7 @@ impl<M: RawStateMachine> RaftThread<M> {
             engine,
             cluster,
             background,
-            members_version: 0,
-            instance: None,
+            recorded: (0, None),
             scheduler: Scheduler::default(),
         }
     }
@@ -48,6 +45,10 @@ impl<M: RawStateMachine> RaftThread<M> {
     pub(crate) fn run(mut self) {
         let runtime = self.runtime.clone();
         runtime.guard(|| self.run_algorithm());
+        runtime.guard(|| {
+            runtime.send_all(&self.cluster, &self.engine, self.engine.stop_notices());
+            Ok(())
+        });
         self.background.engine_ended();
         // Complete the pending requests first, because a worker may still be writing a large
         // snapshot. Each step has its own guard, because user code may panic when it is dropped.
@@ -105,10 +106,10 @@ impl<M: RawStateMachine> RaftThread<M> {
 
     /// Dispatches each output to the responsible thread, without blocking.
     fn dispatch(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
-        let has_new_members = self.update_transport_members();
         let runtime = &self.runtime;
-        for message in outputs.messages {
-            self.cluster.send(message.to, message);
+        runtime.send_all(&self.cluster, &self.engine, outputs.messages);
+        for address in outputs.foreign_peers {
+            self.background.check_foreign_peer(address);
         }
         if let Some(write) = outputs.write {
             runtime.log.push(write);
@@ -132,29 +133,12 @@ impl<M: RawStateMachine> RaftThread<M> {
         runtime
             .status
             .update(engine.raft(), engine.rejected_by(), engine.time_ahead());
-        let instance = engine.raft().instance();
-        let has_new_instance = std::mem::replace(&mut self.instance, instance) != instance;
-        if has_new_members || has_new_instance {
+        let latest = (engine.raft().membership().version, engine.raft().instance());
+        if std::mem::replace(&mut self.recorded, latest) != latest {
             self.background.members_changed();
         }
-        for event in &outputs.events {
-            if runtime.status.record(event) {
-                runtime.observer.emit(event);
-            }
-        }
+        outputs.events.iter().for_each(|event| runtime.emit(event));
         outputs.ended.wake_all();
         outputs.stop.map_or(Ok(()), Err)
-    }
-
-    /// Passes the membership to the transport if the membership has changed, and returns `true` in
-    /// that case. This method must be called before any message is sent to a new member.
-    fn update_transport_members(&mut self) -> bool {
-        let membership = self.engine.raft().membership();
-        let has_changed = self.members_version != membership.version;
-        if has_changed {
-            self.members_version = membership.version;
-            self.cluster.members_changed(&membership.members);
-        }
-        has_changed
     }
 }

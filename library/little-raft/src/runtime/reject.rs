@@ -61,7 +61,7 @@ pub(super) fn reject<M: RawStateMachine>(
         // Dropping the request reports that leadership was not transferred.
         EngineInput::TransferLeadership(request) => drop(request),
         EngineInput::Applied(_) | EngineInput::SnapshotSaved(_) | EngineInput::ChunkStored(_) => {}
-        EngineInput::SnapshotRead(..) | EngineInput::Found(..) | EngineInput::Rejected(_) => {}
+        EngineInput::SnapshotRead(..) | EngineInput::Rejected(_) => {}
         EngineInput::Scrubbed(_) => {}
         EngineInput::Skip(_) | EngineInput::Versions(_) | EngineInput::Raft(_) => {}
     }

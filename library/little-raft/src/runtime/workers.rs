@@ -62,7 +62,7 @@ pub(super) fn write_log<M: RawStateMachine>(
         let mut outcome = log.run(writes)?;
         let time = Duration::from_nanos(clock::monotonic() - started_at);
         if let Some(reply) = outcome.acknowledgement.take() {
-            cluster.send(reply.to, reply);
+            runtime.acknowledge(cluster, reply);
         }
         if outcome.flushed.is_some() {
             runtime.status.flushed(time);

@@ -1,18 +1,18 @@
 //! The conformance check for a transport.
 
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::message::{Body, Forward};
-use little_raft_core::{EntryKind, Member, Message, Proposal, ReplicaId};
+use little_raft_core::{EntryKind, Message, Proposal, ReplicaId};
 
 use super::requests::{self, Responder};
-use super::{Violation, ensure, violation};
+use super::{Violation, ensure, replicas, violation};
 use crate::transport::{Cluster, Deliver, Inbox};
-use little_raft_engine::error::Rejected;
-use little_raft_engine::event::Event;
+use little_raft_engine::pending::{self, Pending};
 
 const STARTS: &str = "`start` succeeds under normal conditions";
 const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";
@@ -30,48 +30,52 @@ const AFTERWARDS: Duration = Duration::from_millis(300);
 
 /// Checks that a transport delivers messages intact, never blocks in `send`, and stops delivering
 /// when it is dropped. [Requests](Cluster::request) are checked too, if the transport supports
-/// them.
+/// them. Finally, a real cluster runs over the transport: a replica joins and receives a snapshot,
+/// and another one restarts without its data.
 ///
-/// `connect` returns the transport of replica 1 or 2, which are reachable at `addresses`. Both
-/// belong to cluster 1, and each replica's directory id equals its replica id.
+/// `connect` returns a transport for replica 1, 2 or 3, which listen at `addresses`. It is called
+/// again for a replica once its previous transport has been dropped.
 ///
 /// ```
 /// use little_raft::cluster::MemoryCluster;
 ///
 /// let hub = MemoryCluster::new();
-/// little_raft::testing::cluster(["one", "two"], |id| hub.link(id)).unwrap();
+/// little_raft::testing::cluster(["one", "two", "three"], |id| hub.link(id)).unwrap();
 /// ```
 ///
 /// # Errors
 /// Returns the first violated requirement.
 pub fn cluster<C: Cluster>(
-    addresses: [&str; 2],
+    addresses: [&str; 3],
     mut connect: impl FnMut(ReplicaId) -> C,
 ) -> Result<(), Violation> {
-    let inboxes = [1, 2].map(|_| Arc::new(TestInbox::default()));
-    let members = [
-        Member::voter(1, addresses[0]),
-        Member::voter(2, addresses[1]),
-    ];
-    let start = |end: &mut C, inbox: &Arc<TestInbox>| {
-        let started = end.start(Inbox::new(inbox.clone()));
-        started.map_err(|error| violation(STARTS, error))?;
-        end.members_changed(&members);
-        Ok(())
+    let has_requests = check_delivery(addresses, connect(ReplicaId(1)), connect(ReplicaId(2)))?;
+    replicas::check(addresses, connect, has_requests)
+}
+
+/// Returns whether the transport supports requests.
+fn check_delivery<C: Cluster>(
+    addresses: [&str; 3],
+    mut one: C,
+    mut two: C,
+) -> Result<bool, Violation> {
+    let inboxes = [0, 1].map(|_| Arc::new(TestInbox::default()));
+    let start = |end: &mut C, at: usize| {
+        let started = end.start(Inbox::new(addresses[at], inboxes[at].clone()));
+        started.map_err(|error| violation(STARTS, error))
     };
-    let (mut one, mut two) = (connect(ReplicaId(1)), connect(ReplicaId(2)));
-    start(&mut one, &inboxes[0])?;
+    start(&mut one, 0)?;
     requests::check(&two, addresses[0], &inboxes[0].responder)?;
-    start(&mut two, &inboxes[1])?;
-    requests::check(&one, addresses[1], &inboxes[1].responder)?;
-    arrives(&one, 2, &inboxes[1], 100, ARRIVES)?;
-    arrives(&two, 1, &inboxes[0], 100, ARRIVES)?;
+    start(&mut two, 1)?;
+    let has_requests = requests::check(&one, addresses[1], &inboxes[1].responder)?;
+    arrives(&one, (2, addresses[1]), &inboxes[1], 100, ARRIVES)?;
+    arrives(&two, (1, addresses[0]), &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
-    arrives(&one, 2, &inboxes[1], largest, LARGE)?;
+    arrives(&one, (2, addresses[1]), &inboxes[1], largest, LARGE)?;
     let started_at = Instant::now();
     for number in 0..500 {
-        one.send(ReplicaId(3), message(3, number, 10_000).into());
-        one.send(ReplicaId(2), message(2, number, 10_000).into());
+        one.send(addresses[2], message(3, number, 10_000).into());
+        one.send(addresses[1], message(2, number, 10_000).into());
     }
     let took = started_at.elapsed();
     let found = || format!("1,000 calls took {took:?}");
@@ -79,19 +83,20 @@ pub fn cluster<C: Cluster>(
     drop(two);
     inboxes[1].lock().clear();
     for number in 0..100 {
-        one.send(ReplicaId(2), message(2, number, 100).into());
+        one.send(addresses[1], message(2, number, 100).into());
     }
     thread::sleep(AFTERWARDS);
     let late = inboxes[1].lock().len();
     ensure(late == 0, ENDS, || {
         format!("{late} messages were delivered")
-    })
+    })?;
+    Ok(has_requests)
 }
 
 /// Sends messages until one arrives.
 fn arrives(
     from: &impl Cluster,
-    to: u64,
+    (to, address): (u64, &str),
     inbox: &TestInbox,
     bytes: usize,
     requirement: &'static str,
@@ -99,7 +104,7 @@ fn arrives(
     let started_at = Instant::now();
     inbox.lock().clear();
     for number in 1.. {
-        from.send(ReplicaId(to), message(to, number, bytes).into());
+        from.send(address, message(to, number, bytes).into());
         thread::sleep(Duration::from_millis(10));
         for arrived in inbox.lock().drain(..) {
             let length = payload(&arrived).len();
@@ -160,7 +165,7 @@ fn as_sent(arrived: &Message, to: u64) -> Message {
 #[derive(Default)]
 struct TestInbox {
     messages: Mutex<Vec<Message>>,
-    responder: Responder,
+    responder: Arc<Responder>,
 }
 
 impl TestInbox {
@@ -170,13 +175,18 @@ impl TestInbox {
 }
 
 impl Deliver for TestInbox {
-    fn message(&self, message: Box<Message>) {
+    fn deliver(&self, message: Box<Message>) {
         self.lock().push(*message);
     }
-    fn unreachable(&self, _: ReplicaId) {}
-    fn rejected(&self, _: Rejected) {}
-    fn call(&self, request: Bytes) -> Option<Bytes> {
-        Some(self.responder.respond(&request))
+
+    fn respond(&self, request: Bytes) -> Pending<Bytes, io::Error> {
+        let (responder, (sender, pending)) = (self.responder.clone(), pending::Responder::new());
+        responder.count_call();
+        thread::spawn(move || sender.send(Ok(responder.respond(&request))));
+        pending
     }
-    fn emit(&self, _: &Event) {}
+
+    fn unreachable(&self, _: &str, _: Arc<str>) {}
+    fn crashed(&self, _: &str) {}
+    fn rejected(&self, _: &str, _: Arc<str>) {}
 }

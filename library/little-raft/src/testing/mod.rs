@@ -11,6 +11,7 @@
 //! ```
 
 mod cluster;
+mod replicas;
 mod requests;
 mod state_machine;
 mod storage;

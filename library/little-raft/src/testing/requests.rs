@@ -1,8 +1,8 @@
 //! The conformance check for a transport's optional requests.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -30,8 +30,11 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    pub(super) fn respond(&self, request: &[u8]) -> Bytes {
+    pub(super) fn count_call(&self) {
         self.calls.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn respond(&self, request: &[u8]) -> Bytes {
         if request == HANG {
             let is_released = self.is_released.lock();
             let is_released = is_released.unwrap_or_else(PoisonError::into_inner);
@@ -60,26 +63,46 @@ fn reversed(bytes: &[u8]) -> Bytes {
     bytes.iter().rev().copied().collect()
 }
 
-/// Checks the requests from `cluster` to `responder`, unless they are unsupported.
+/// Checks the requests from `cluster` to `responder`. Returns `false` if they are unsupported.
 pub(super) fn check(
     cluster: &impl Cluster,
     address: &str,
     responder: &Responder,
-) -> Result<(), Violation> {
+) -> Result<bool, Violation> {
     // Test an empty response, which is valid, and a response as large as a snapshot chunk, which
     // can be up to half the message size limit.
     for length in [100, 0, (cluster.max_message_bytes() / 2).min(1 << 20)] {
         let request: Bytes = (0..length).map(|offset| offset as u8).collect();
         if !round_trip(cluster, address, &request, responder)? {
-            return Ok(());
+            return Ok(false);
         }
     }
-    let outcome = cluster.request(address, HANG.into(), Duration::from_millis(100));
+    let outcome = call(cluster, address, HANG.into(), Duration::from_millis(100));
     responder.release();
     let Err(error) = outcome else {
         return Err(violation(TIMES_OUT, "the call waited for a late response"));
     };
-    check_error_kind(error.kind(), responder.take_calls())
+    check_error_kind(error.kind(), responder.take_calls())?;
+    Ok(true)
+}
+
+/// Waits for the outcome of a request.
+fn call(
+    cluster: &impl Cluster,
+    address: &str,
+    request: Bytes,
+    timeout: Duration,
+) -> io::Result<Bytes> {
+    let (sender, outcome) = mpsc::channel();
+    cluster.request(
+        address,
+        request,
+        timeout,
+        Box::new(move |it| drop(sender.send(it))),
+    );
+    outcome
+        .recv_timeout(2 * DEADLINE)
+        .map_err(io::Error::other)?
 }
 
 /// Retries a request until it succeeds. Returns `false` if requests are unsupported.
@@ -92,7 +115,7 @@ fn round_trip(
     let (started_at, mut attempts) = (Instant::now(), 0);
     loop {
         attempts += 1;
-        let outcome = cluster.request(address, request.clone(), DEADLINE / 4);
+        let outcome = call(cluster, address, request.clone(), DEADLINE / 4);
         let calls = responder.take_calls();
         let found = || format!("{attempts} requests caused {calls} calls");
         ensure(calls <= attempts, AT_MOST_ONCE, found)?;

@@ -202,7 +202,7 @@ impl TestCluster {
 
     pub fn builder(&self, id: u64) -> Builder<Journal> {
         Replica::<Journal>::builder(id)
-            .members((1..=self.storages.len() as u64).map(|id| (id, "")))
+            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
             .storage(self.storages[id as usize - 1].clone())
             .cluster(self.hub.link(id))

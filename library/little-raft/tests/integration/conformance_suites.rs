@@ -2,14 +2,12 @@
 //! faulty implementations must fail them.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::net::TcpListener;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::common::{Dir, Journal};
-use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
+use crate::common::{Dir, Journal, members};
+use little_raft::cluster::{Class, Inbox, MemoryCluster, Message};
 use little_raft::error::StorageError;
 use little_raft::internals::{TcpCluster, WalStorage};
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
@@ -26,27 +24,11 @@ fn built_in_implementations_pass() {
     let dir = Dir::new("storage-suite");
     testing::storage(|| WalStorage::new(&dir.0)).expect("WAL storage should conform");
     let hub = MemoryCluster::new();
-    testing::cluster(["one", "two"], |id| hub.link(id)).expect("memory transport should conform");
-    let ports = [1, 2].map(|id| {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        (
-            ReplicaId(id),
-            free.expect("a port should be free").to_string(),
-        )
-    });
-    let addresses = BTreeMap::from(ports);
-    let tcp = |id: ReplicaId| {
-        let identity = Identity {
-            cluster: 1,
-            replica: id,
-            directory_id: id.0,
-            incarnation: 1,
-            initial_members: Vec::new(),
-        };
-        TcpCluster::bind(&addresses[&id], &identity, addresses.clone())
-            .expect("a port should be free")
-    };
-    testing::cluster([1, 2].map(|id| addresses[&ReplicaId(id)].as_str()), tcp)
+    testing::cluster(["one", "two", "three"], |id| hub.link(id))
+        .expect("memory transport should conform");
+    let addresses = members(3);
+    let addresses = [0, 1, 2].map(|at| addresses[at].1.as_str());
+    testing::cluster(addresses, |_| TcpCluster::new(Vec::new(), None))
         .expect("TCP transport should conform");
     let commands = (0..50).map(|number| format!("command {number}").into());
     testing::state_machine(Journal::default, commands).expect("test state machine should conform");
@@ -131,16 +113,17 @@ fn faulty_storage_is_detected() {
     }
 }
 
-/// A link that changes the term of messages.
-struct AlteringLink(Box<dyn Cluster>);
+/// A link that passes each message through a function, which may drop it.
+struct FaultyLink<C>(C, fn(Box<Message>) -> Option<Box<Message>>);
 
-impl Cluster for AlteringLink {
+impl<C: Cluster> Cluster for FaultyLink<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.0.start(inbox)
     }
-    fn send(&self, to: ReplicaId, mut message: Box<Message>) {
-        message.term += 1;
-        self.0.send(to, message);
+    fn send(&self, to: &str, message: Box<Message>) {
+        if let Some(message) = self.1(message) {
+            self.0.send(to, message);
+        }
     }
     fn max_message_bytes(&self) -> usize {
         self.0.max_message_bytes()
@@ -150,8 +133,26 @@ impl Cluster for AlteringLink {
 #[test]
 fn transport_that_alters_messages_is_detected() {
     let hub = MemoryCluster::new();
-    let checked = testing::cluster(["one", "two"], |id| AlteringLink(Box::new(hub.link(id))));
+    let alter = |message: Box<Message>| {
+        Some(Box::new(Message {
+            term: 9,
+            ..*message
+        }))
+    };
+    let checked = testing::cluster(["one", "two", "three"], |id| {
+        FaultyLink(hub.link(id), alter)
+    });
     assert_detected(checked, "delivered unaltered", "was altered");
+}
+
+#[test]
+fn transport_that_drops_snapshots_is_detected() {
+    let hub = MemoryCluster::new();
+    let filter = |message: Box<Message>| (message.class() != Class::Snapshot).then_some(message);
+    let checked = testing::cluster(["one", "two", "three"], |id| {
+        FaultyLink(hub.link(id), filter)
+    });
+    assert_detected(checked, "receives a snapshot", "");
 }
 
 /// A nondeterministic state machine, which responds with its instance number.

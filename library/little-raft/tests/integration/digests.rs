@@ -82,7 +82,7 @@ impl TestCluster {
                 }
             };
             let builder = Replica::<Sum>::builder(id)
-                .members((1..=count).map(|id| (id, "")))
+                .members((1..=count).map(|id| (id, id.to_string())))
                 .timing(timing())
                 .storage(storage(MemoryStorage::new()))
                 .cluster(hub.link(id))

@@ -330,6 +330,7 @@ fn directory_or_port_in_use_is_reported() {
     let members = members(1);
     let first = start(1, &members, &dir.0);
     let again = builder(1, &members, &dir.0)
+        .listen("127.0.0.1:0")
         .start(Journal::default)
         .and_then(await_start);
     let error = again.expect_err("directory should be locked").to_string();

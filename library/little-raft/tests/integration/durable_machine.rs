@@ -25,7 +25,7 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
         Replica::<Counter>::builder(id)
-            .members([(1, ""), (2, ""), (3, "")])
+            .members([(1, "1"), (2, "2"), (3, "3")])
             .timing(timing())
             .options(|options| options.retained_entries = Some(100))
             .options(|options| options.cache_bytes = 1 << 20)

@@ -379,3 +379,35 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
             .find(|it| it.contains("refused"))
     });
 }
+
+/// The transport gives no hint here, and it also stays up during a repair.
+#[test]
+fn stopping_leader_notifies_its_followers() {
+    let (events, hub) = (EventLog::default(), MemoryCluster::new());
+    let builder = |id| {
+        let election = Duration::from_secs(100);
+        Replica::builder(id)
+            .storage(MemoryStorage::new())
+            .cluster(hub.link(id))
+            .observer(events.listener(id))
+            .timing(Timing {
+                election,
+                ..timing()
+            })
+    };
+    let leader = builder(1)
+        .members([(1, "one")])
+        .start(Journal::default)
+        .unwrap();
+    outcome(leader.change_members(MemberChange::new().add_learner(2, "two"))).unwrap();
+    let learner = builder(2)
+        .address("two")
+        .join(["one"])
+        .start(Journal::default)
+        .unwrap();
+    outcome(learner.read(|_| ())).unwrap();
+    stop([leader]);
+    events.await_from(2, "an early election", |event| {
+        matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Crash(_))))
+    });
+}

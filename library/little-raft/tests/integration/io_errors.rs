@@ -106,7 +106,7 @@ impl Host {
     }
 
     fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
-        let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
+        let builder = Replica::builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
         let builder = builder
             .options(|options| options.retained_entries = Some(10))
             .options(|options| options.cache_bytes = 1 << 20);

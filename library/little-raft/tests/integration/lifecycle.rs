@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, mem};
 
-use little_raft::cluster::{Inbox, Member, MemberChange, MemoryCluster, Message, ReplicaId, Role};
+use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Reply, Role};
 use little_raft::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
@@ -367,20 +367,16 @@ impl<C: Cluster> Cluster for Counted<C> {
         self.cluster.start(inbox)
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         self.cluster.send(to, message);
-    }
-
-    fn members_changed(&self, members: &[Member]) {
-        self.cluster.members_changed(members);
     }
 
     fn max_message_bytes(&self) -> usize {
         self.cluster.max_message_bytes()
     }
 
-    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        self.cluster.request(address, request, timeout)
+    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
+        self.cluster.request(address, request, timeout, reply);
     }
 }
 

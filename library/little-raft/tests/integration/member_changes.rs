@@ -19,7 +19,7 @@ fn voters(membership: &Membership) -> Vec<u64> {
 fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
     let cluster = test_cluster.at(test_cluster.leader()).status().cluster_id;
     let builder = Replica::builder(id)
-        .members([(id, "")])
+        .members([(id, id.to_string())])
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
@@ -87,7 +87,7 @@ fn p54_change_covered_by_snapshot_has_unknown_outcome() {
     let test_cluster = TestCluster::with(3, |builder| {
         builder.options(|options| options.snapshot_entries = 20)
     });
-    let Lost { new, change } = cut_off(&test_cluster, MemberChange::new().add(4, "four"));
+    let Lost { new, change } = cut_off(&test_cluster, MemberChange::new().add(4, "4"));
     let log = test_cluster.storages[new as usize - 1].reader();
     until("the log is compacted past the change", || {
         outcome(test_cluster.at(new).propose("more".into())).expect("a majority should be up");
@@ -104,7 +104,7 @@ fn p54_change_covered_by_snapshot_has_unknown_outcome() {
 #[test]
 fn p54_change_replaced_by_new_leader_is_retried() {
     let test_cluster = TestCluster::new(3);
-    let change = MemberChange::new().add_learner(4, "four");
+    let change = MemberChange::new().add_learner(4, "4");
     let Lost { new, change } = cut_off(&test_cluster, change);
     test_cluster.hub.heal();
     let members = outcome(change).expect("change should eventually succeed");
@@ -183,7 +183,7 @@ fn replacement_swaps_voters_in_one_step() {
     let test_cluster = TestCluster::new(3);
     let (leader, old) = (test_cluster.leader(), test_cluster.follower());
     let new = joining(&test_cluster, 4);
-    let change = MemberChange::new().replace(old, 4, "four");
+    let change = MemberChange::new().replace(old, 4, "4");
     let members = outcome(test_cluster.at(leader).change_members(change))
         .expect("replacement should succeed");
     let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
@@ -227,7 +227,7 @@ fn follower_can_remove_itself() {
 fn single_voter_is_replaced() {
     let test_cluster = TestCluster::new(1);
     let new = joining(&test_cluster, 2);
-    let change = MemberChange::new().replace(1, 2, "two");
+    let change = MemberChange::new().replace(1, 2, "2");
     let members =
         outcome(test_cluster.at(1).change_members(change)).expect("replacement should succeed");
     assert_eq!(voters(&members), [2]);
@@ -238,7 +238,7 @@ fn single_voter_is_replaced() {
 fn replaced_member_votes_until_new_one_catches_up() {
     let test_cluster = TestCluster::new(3);
     let (leader, old) = (test_cluster.leader(), test_cluster.follower());
-    let change = soon().replace(old, 4, "four");
+    let change = soon().replace(old, 4, "4");
     let error = outcome(test_cluster.at(leader).change_members(change))
         .expect_err("replica 4 should not be running");
     let (members, why) = (vec![ReplicaId(4)], ChangeError::Lagging(ReplicaId(4), None));
@@ -264,7 +264,7 @@ fn replacement_continues_after_requesting_replica_stops() {
     let old = (1..=3)
         .find(|id| ![leader, asked].contains(id))
         .expect("a third replica should exist");
-    let change = MemberChange::new().replace(old, 4, "four");
+    let change = MemberChange::new().replace(old, 4, "4");
     let replaced = test_cluster.at(asked).change_members(change);
     until("replica 4 is added", || {
         (test_cluster.at(leader).status().members.len() == 4).then_some(())
@@ -284,22 +284,22 @@ fn invalid_replacement_is_rejected_without_changes() {
     let version = settled(&test_cluster);
     let rejected = [
         (
-            MemberChange::new().replace(9, 4, "four"),
+            MemberChange::new().replace(9, 4, "4"),
             "replica 9 is not a member",
         ),
         (
-            MemberChange::new().replace(1, 3, "three"),
+            MemberChange::new().replace(1, 3, "3"),
             "replica 3 is already a member",
         ),
         (
             MemberChange::new()
-                .replace(1, 4, "four")
+                .replace(1, 4, "4")
                 .expecting(version + 7),
             "membership version mismatch",
         ),
         (
             MemberChange::new()
-                .replace(1, 4, "four")
+                .replace(1, 4, "4")
                 .remove(1)
                 .remove(2)
                 .remove(3),

@@ -190,7 +190,7 @@ fn invalid_changes_are_rejected_with_reason() {
             soon().remove(3).expecting(version + 7),
             &format!("expected {}, found {version}", version + 7),
         ),
-        (soon().add(7, ""), "is the address of replica 1"),
+        (soon().add(7, "1"), "is the address of replica 1"),
     ];
     let rejected = outcome(cluster.at(1).set_timing(alike)).expect_err("timing should be rejected");
     assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");

@@ -82,7 +82,7 @@ fn command_without_leader_times_out() {
 #[test]
 fn stop_completes_all_pending_operations() {
     let _watchdog = Watchdog::new();
-    let alone = Replica::builder(1).members([(1, ""), (2, "")]);
+    let alone = Replica::builder(1).members([(1, "1"), (2, "2")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
     let replica = replica
@@ -169,7 +169,7 @@ fn timers_fire_identically_on_all_replicas() {
     let _watchdog = Watchdog::new();
     let hub = MemoryCluster::new();
     let replicas = [1, 2, 3].map(|id: u64| {
-        let replica = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
+        let replica = Replica::builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
         let replica = replica.storage(MemoryStorage::new()).timing(timing());
         let replica = replica.cluster(hub.link(id)).start(Alarms::default);
         replica.expect("replica should start")

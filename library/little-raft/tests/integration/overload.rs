@@ -105,7 +105,7 @@ impl DurableStateMachine for Streaming {
 
 fn builder<M: RawStateMachine>(hub: &MemoryCluster, id: u64, size: u64) -> Builder<M> {
     Replica::builder(id)
-        .members((1..=size).map(|id| (id, "")))
+        .members((1..=size).map(|id| (id, id.to_string())))
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(hub.link(id))

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::common::{Journal, TestCluster, outcome, until};
-use little_raft::cluster::{Inbox, Message, ReplicaId};
+use little_raft::cluster::{Inbox, Message};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::storage::MemoryStorage;
@@ -233,10 +233,10 @@ impl Cluster for Starving {
         self.link.start(inbox)
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         let is_lost =
             matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty());
-        if to.0 != self.starved.load(Ordering::SeqCst) || !is_lost {
+        if message.to.0 != self.starved.load(Ordering::SeqCst) || !is_lost {
             self.link.send(to, message);
         }
     }

@@ -1,19 +1,16 @@
 //! Quorum-loss recovery from a surviving replica, on real disks and sockets.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::Replica;
-use little_raft::cluster::{Codec, MemberChange, Message, ReplicaId, Role};
+use little_raft::cluster::{Codec, MemberChange, ReplicaId, Role};
 use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
 use little_raft::storage::{Identity, Opened, SnapshotMeta, Storage};
-use little_raft_net::{Handler, Hello, Options, Rejection, Tcp};
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
@@ -31,6 +28,7 @@ fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: 
     builder
         .timing(timing())
         .start_any(crate::common::prepared(machine))
+        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -57,46 +55,6 @@ fn leads<M: RawStateMachine>(replica: &Replica<M>) {
 
 fn accept() -> Recovery {
     Recovery::accept_data_loss()
-}
-
-#[derive(Default)]
-struct Rejections(Mutex<Vec<String>>);
-
-impl Handler for Rejections {
-    fn deliver(&self, message: Message) {
-        panic!("an unknown peer should receive nothing, but got {message:?}");
-    }
-    fn unreachable(&self, _: ReplicaId) {}
-    fn rejected(&self, rejection: Rejection) {
-        let mut rejections = self.0.lock().expect("lock should not be poisoned");
-        rejections.push(rejection.to_string());
-    }
-}
-
-/// Returns the response of `survivor` to a handshake from replica 2, which has restarted with its
-/// data from the old cluster.
-fn handshake_as_old_member(cluster: u64, survivor: &str) -> String {
-    let hello = Hello {
-        cluster,
-        replica: ReplicaId(2),
-        directory_id: 77,
-        incarnation: 9,
-    };
-    let rejections = Arc::new(Rejections::default());
-    let peers = BTreeMap::from([(ReplicaId(1), survivor.to_owned())]);
-    let listener = Tcp::bind("127.0.0.1:0", Options::default()).expect("a port should be free");
-    let tcp = listener.start(hello, peers, rejections.clone());
-    let tcp = tcp.expect("transport should start");
-    let said = until("the connection is rejected", || {
-        rejections
-            .0
-            .lock()
-            .expect("lock should not be poisoned")
-            .first()
-            .cloned()
-    });
-    tcp.stop();
-    said
 }
 
 /// Two of three replicas are lost, and the third is recovered as a single-member cluster. The lost
@@ -156,15 +114,16 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     // The old members restart and form a majority of the old cluster. The two clusters run
     // independently.
     let term = first.status().term;
-    let back = [journal(2, old, &at), journal(3, old, &at)];
-    outcome(back[0].propose("of the old group".into()))
-        .expect("the old members should form a majority");
-    let said = handshake_as_old_member(old_cluster, &old[0].1);
+    let second = journal(2, old, &at);
+    let reason = until("a rejection", || second.status().rejected).reason;
     let expected = format!(
-        "rejected by peer: \"it belongs to cluster {old_cluster:016x}, this replica to {:016x}",
+        "it belongs to cluster {:016x}, this replica to {old_cluster:016x}",
         recovered.cluster
     );
-    assert!(said.contains(&expected), "{said}");
+    assert!(reason.contains(&expected), "{reason}");
+    let back = [second, journal(3, old, &at)];
+    outcome(back[0].propose("of the old group".into()))
+        .expect("the old members should form a majority");
     assert_eq!(commands(&first), acknowledged);
     assert_eq!(
         commands(&back[1]).len(),

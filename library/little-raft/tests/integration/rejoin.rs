@@ -6,7 +6,7 @@ use std::{fs, io, thread};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{Dir, Watchdog, await_start, members, outcome, stop, timing, until};
-use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, Reply};
 use little_raft::config::BootstrapOptions;
 use little_raft::error::{ReadError, StartError, StopReason};
 use little_raft::raw::{Bytes, DurableStateMachine};
@@ -134,7 +134,7 @@ impl<C: Cluster> Cluster for Distant<C> {
         self.0.start(inbox)
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         self.0.send(to, message);
     }
 
@@ -142,9 +142,15 @@ impl<C: Cluster> Cluster for Distant<C> {
         self.0.max_message_bytes()
     }
 
-    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        thread::sleep(Duration::from_millis(1200));
-        self.0.request(address, request, timeout)
+    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
+        let late_reply = move |response| {
+            thread::spawn(|| {
+                thread::sleep(Duration::from_millis(1200));
+                reply(response);
+            });
+        };
+        self.0
+            .request(address, request, timeout, Box::new(late_reply));
     }
 }
 

@@ -1,12 +1,13 @@
 //! Joining, clients and repair over a custom transport.
 
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
 use crate::common::{Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, stop, timing, until};
-use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId, Role, Witness};
+use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, Reply, Role, Witness};
 use little_raft::error::{ClientError, StartError};
 use little_raft::raw::{Bytes, RawStateMachine};
 use little_raft::storage::MemoryStorage;
@@ -37,14 +38,26 @@ impl StateMachine for Counter {
     }
 }
 
-/// A link whose requests pass through a function.
-struct Intercepted<C, F>(C, F);
+/// A link whose requests pass through a blocking function, each on its own thread.
+struct Intercepted<C, F>(Arc<C>, Arc<F>);
 
 fn intercept<C, F>(link: C, request: F) -> Intercepted<C, F>
 where
     F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes>,
 {
-    Intercepted(link, request)
+    Intercepted(Arc::new(link), Arc::new(request))
+}
+
+/// Sends a request, and waits for its outcome.
+fn call(link: &dyn Cluster, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
+    let (sender, outcome) = channel();
+    link.request(
+        address,
+        request,
+        timeout,
+        Box::new(move |it| drop(sender.send(it))),
+    );
+    outcome.recv().expect("link should reply")
 }
 
 impl<C: Cluster, F> Cluster for Intercepted<C, F>
@@ -52,30 +65,33 @@ where
     F: Fn(&C, &str, Bytes, Duration) -> io::Result<Bytes> + Send + Sync + 'static,
 {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.0.start(inbox)
+        Arc::get_mut(&mut self.0)
+            .expect("no request should be running")
+            .start(inbox)
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         self.0.send(to, message);
-    }
-
-    fn members_changed(&self, members: &[little_raft::cluster::Member]) {
-        self.0.members_changed(members);
     }
 
     fn max_message_bytes(&self) -> usize {
         self.0.max_message_bytes()
     }
 
-    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        (self.1)(&self.0, address, request, timeout)
+    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
+        let (link, function, address) = (self.0.clone(), self.1.clone(), address.to_owned());
+        thread::spawn(move || {
+            let response = function(&link, &address, request, timeout);
+            drop(link);
+            reply(response);
+        });
     }
 }
 
 /// Returns a link that reports the address of each failed request.
 fn reporting(link: impl Cluster, failures: Sender<String>) -> impl Cluster {
     intercept(link, move |link, address, request, timeout| {
-        let response = link.request(address, request, timeout);
+        let response = call(link, address, request, timeout);
         response.inspect_err(|_| {
             failures
                 .send(address.into())
@@ -313,7 +329,7 @@ fn error_kind_decides_whether_the_outcome_is_unknown() {
             if request.ends_with(b"query") {
                 Err(kind.into())
             } else {
-                link.request(address, request, timeout)
+                call(link, address, request, timeout)
             }
         });
         let client = Client::<Counter>::with_cluster(["one"], link);
@@ -389,7 +405,7 @@ fn conformance_check_covers_requests() {
                 request(link, to, bytes, time)
             })
         };
-        testing::cluster(["one", "two"], link).map_err(|broken| broken.requirement)
+        testing::cluster(["one", "two", "three"], link).map_err(|broken| broken.requirement)
     };
     assert_eq!(
         check(|_, _, _, _| Err(ErrorKind::Unsupported.into())),
@@ -398,12 +414,12 @@ fn conformance_check_covers_requests() {
     let echoes = check(|_, _, request, _| Ok(request));
     assert!(echoes.is_err_and(|requirement| requirement.contains("returns the bytes")));
     let duplicates = check(|link, to, request, time| {
-        link.request(to, request.clone(), time)?;
-        link.request(to, request, time)
+        call(link, to, request.clone(), time)?;
+        call(link, to, request, time)
     });
     assert!(duplicates.is_err_and(|requirement| requirement.contains("at most once")));
     let denies_delivery = check(|link, to, request, time| {
-        link.request(to, request, time)?;
+        call(link, to, request, time)?;
         Err(ErrorKind::ConnectionRefused.into())
     });
     assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
@@ -478,7 +494,7 @@ fn client_retry_of_a_hash_map_is_recognized() {
     let first_proposal = std::sync::Once::new();
     let lossy = intercept(hub.link(9), move |link, address, request, timeout| {
         let is_proposal = request.len() > 100;
-        let mut response = link.request(address, request, timeout);
+        let mut response = call(link, address, request, timeout);
         if is_proposal {
             first_proposal.call_once(|| response = Err(ErrorKind::TimedOut.into()));
         }
@@ -496,11 +512,11 @@ fn start_returns_while_the_transport_cannot_respond() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     // As on a single-threaded executor, requests make no progress until the caller continues.
-    let executor = std::sync::Arc::new(std::sync::Mutex::new(()));
+    let executor = Arc::new(std::sync::Mutex::new(()));
     let (shared, busy) = (executor.clone(), executor.lock().unwrap());
     let link = intercept(hub.link(2), move |link, address, request, timeout| {
         drop(shared.lock());
-        link.request(address, request, timeout)
+        call(link, address, request, timeout)
     });
     let second = builder(2, &hub).cluster(link).join(["one"]).address("two");
     let second = second.start(Counter::default).unwrap();

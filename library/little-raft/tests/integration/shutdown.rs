@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, until};
-use little_raft::cluster::{Inbox, MemoryCluster, Message, ReplicaId};
+use little_raft::cluster::{Inbox, MemoryCluster, Message};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Replica};
 
@@ -66,7 +66,7 @@ impl Cluster for Unstartable {
     fn start(&mut self, _: Inbox) -> io::Result<()> {
         panic!("injected panic")
     }
-    fn send(&self, _: ReplicaId, _: Box<Message>) {}
+    fn send(&self, _: &str, _: Box<Message>) {}
     fn max_message_bytes(&self) -> usize {
         1 << 20
     }

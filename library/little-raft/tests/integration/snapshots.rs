@@ -195,7 +195,7 @@ fn log_retained_for_lagging_follower_is_bounded() {
     let cluster = [1, 2, 3].map(|id: u64| {
         let machine = Counter::default();
         machine.may_write.store(true, Ordering::SeqCst);
-        let builder = Replica::builder(id).members([(1, ""), (2, ""), (3, "")]);
+        let builder = Replica::builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
         let builder = builder.timing(timing()).cluster(hub.link(id));
         let builder = builder.storage(storages[id as usize - 1].clone());
         let builder = builder

@@ -468,9 +468,9 @@ impl Cluster for Reentrant {
         Ok(())
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         let inbox = self.inbox.as_ref().expect("transport should be started");
-        inbox.unreachable(to);
+        inbox.unreachable(to, "injected");
         inbox.deliver(message);
         let replica = self
             .replica
@@ -500,7 +500,7 @@ fn no_lock_is_held_while_sending() {
         called,
     };
     let replica = Replica::<Journal>::builder(1)
-        .members([(1, ""), (2, ""), (3, "")])
+        .members([(1, "1"), (2, "2"), (3, "3")])
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(cluster)
@@ -532,7 +532,7 @@ impl Cluster for Panicking {
         Ok(())
     }
 
-    fn send(&self, _: ReplicaId, message: Box<Message>) {
+    fn send(&self, _: &str, message: Box<Message>) {
         assert!(!self.armed.load(Ordering::SeqCst), "injected panic");
         let _ = self.sent.send(message);
     }
@@ -553,7 +553,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         sent,
     };
     let replica = Replica::<Journal>::builder(1)
-        .members([(1, ""), (2, ""), (3, "")])
+        .members([(1, "1"), (2, "2"), (3, "3")])
         .timing(timing())
         .storage(MemoryStorage::new())
         .cluster(cluster)
@@ -596,10 +596,13 @@ impl Cluster for Recording {
         self.link.start(inbox)
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
+    fn send(&self, to: &str, message: Box<Message>) {
         if let Body::AppendEntries(append) = &message.body {
             let mut numbers = self.numbers.lock().expect("lock should not be poisoned");
-            numbers.entry(to).or_default().push(append.stamp.number);
+            numbers
+                .entry(message.to)
+                .or_default()
+                .push(append.stamp.number);
         }
         self.link.send(to, message);
     }

@@ -63,7 +63,7 @@ impl Cluster {
 
     fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
         Replica::builder(id)
-            .members((1..=self.storages.len() as u64).map(|id| (id, "")))
+            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
             .options(|options| options.timeout = crate::common::TIMEOUT)
             .adjust(|config| config.bootstrap_wait = Duration::from_millis(50))

@@ -200,7 +200,7 @@ impl Three {
 }
 
 fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
-    let builder = Replica::builder(id).members((1..=3).map(|id| (id, "")));
+    let builder = Replica::builder(id).members((1..=3).map(|id| (id, id.to_string())));
     let builder = builder
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
         .timing(timing());
@@ -226,7 +226,7 @@ fn witness_supplies_entries_that_only_it_has() {
 
 fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
     let joiner = Replica::builder(id)
-        .members((1..=4).map(|id| (id, "")))
+        .members((1..=4).map(|id| (id, id.to_string())))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joiner = joiner
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster.at(1).status().cluster_id))
@@ -242,7 +242,7 @@ fn witness_joins_and_leaves() {
         .start_witness()
         .and_then(await_start)
         .expect("witness should start");
-    let joins = MemberChange::new().add_witness(WITNESS, "x");
+    let joins = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
     let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
     let leader = cluster.leader();
@@ -285,7 +285,8 @@ fn witness_cannot_become_leader_or_only_voter() {
 
 #[test]
 fn inconsistent_witness_settings_are_rejected() {
-    let three = |id| Replica::<Journal>::builder(id).members((1..=3).map(|id| (id, "")));
+    let three =
+        |id| Replica::<Journal>::builder(id).members((1..=3).map(|id| (id, id.to_string())));
     let in_memory = |builder: Builder<Journal>| {
         let hub = MemoryCluster::new();
         builder.storage(MemoryStorage::new()).cluster(hub.link(1))
@@ -389,8 +390,8 @@ fn replica_added_with_wrong_kind_stops() {
         .and_then(await_start)
         .expect("witness should start");
     let changes = MemberChange::new()
-        .add_witness(3, "x")
-        .add(4, "y")
+        .add_witness(3, "3")
+        .add(4, "4")
         .once_committed();
     outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
     let ends = [
@@ -410,7 +411,7 @@ fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");
     let builder = || {
         let builder = Replica::builder(WITNESS)
-            .members((1..=3).map(|id| (id, "")))
+            .members((1..=3).map(|id| (id, id.to_string())))
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder
             .bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))

@@ -1,7 +1,6 @@
 //! Loopback endpoints that record what they receive.
 #![allow(dead_code, missing_docs)] // each test file uses only a subset
 
-use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -12,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
 use little_raft_core::{Entry, EntryKind, Message, Position, ReplicaId, SnapshotMeta};
-use little_raft_net::{Handler, Hello, Listener, Options, Rejection, Tcp};
+use little_raft_net::{Handler, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
 pub const TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,10 +19,10 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub struct Record {
     pub messages: Vec<Message>,
-    pub unreachable: Vec<ReplicaId>,
+    /// The addresses that were reported as unreachable, with the errors.
+    pub unreachable: Vec<(String, String)>,
     pub rejected: Vec<Rejection>,
-    pub crashed: Vec<ReplicaId>,
-    pub disconnected: Vec<String>,
+    pub crashed: Vec<String>,
 }
 
 #[derive(Default)]
@@ -74,26 +73,14 @@ impl Handler for Recorder {
     fn deliver(&self, message: Message) {
         self.note(|record| record.messages.push(message));
     }
-    fn unreachable(&self, peer: ReplicaId) {
-        self.note(|record| record.unreachable.push(peer));
+    fn unreachable(&self, address: &str, error: &io::Error) {
+        self.note(|record| record.unreachable.push((address.into(), error.to_string())));
     }
-    fn crashed(&self, peer: ReplicaId) {
-        self.note(|record| record.crashed.push(peer));
-    }
-    fn disconnected(&self, _: ReplicaId, error: &io::Error) {
-        self.note(|record| record.disconnected.push(error.to_string()));
+    fn crashed(&self, address: &str) {
+        self.note(|record| record.crashed.push(address.into()));
     }
     fn rejected(&self, rejection: Rejection) {
         self.note(|record| record.rejected.push(rejection));
-    }
-}
-
-pub fn hello(replica: u64) -> Hello {
-    Hello {
-        cluster: CLUSTER,
-        replica: ReplicaId(replica),
-        directory_id: replica * 100,
-        incarnation: 1,
     }
 }
 
@@ -107,11 +94,6 @@ pub fn listen_with(options: Options) -> Listener {
 
 pub fn address(listener: &Listener) -> String {
     listener.local_addr().to_string()
-}
-
-pub fn peers<const N: usize>(peers: [(u64, &str); N]) -> BTreeMap<ReplicaId, String> {
-    let own = |(id, address): (u64, &str)| (ReplicaId(id), address.to_string());
-    peers.into_iter().map(own).collect()
 }
 
 /// A watchdog for the test that holds it. If the test times out, for example because `stop` never
@@ -145,17 +127,24 @@ pub struct End {
     _bound: Bound,
 }
 
-/// Starts a replica that considers itself a member and advertises its address.
-pub fn start_member(listener: Listener, hello: Hello, peers: BTreeMap<ReplicaId, String>) -> End {
-    let own_address = address(&listener);
-    start(listener.reached_at(&own_address), hello, peers)
+impl End {
+    pub fn send(&self, address: &str, message: Message) {
+        self.tcp.send(address, &message);
+    }
+
+    pub fn wait_unreachable(&self, part: &str, count: usize) {
+        self.recorder.wait(part, |record| {
+            let mut errors = record.unreachable.iter().filter(|it| it.1.contains(part));
+            errors.nth(count - 1).map(drop)
+        });
+    }
 }
 
-pub fn start(listener: Listener, hello: Hello, peers: BTreeMap<ReplicaId, String>) -> End {
+pub fn start(listener: Listener) -> End {
     let recorder = Arc::new(Recorder::default());
     let address = address(&listener);
     let handler: Arc<dyn Handler> = recorder.clone();
-    let tcp = listener.start(hello, peers, handler).unwrap();
+    let tcp = listener.start(handler).unwrap();
     End {
         tcp,
         recorder,
@@ -164,13 +153,11 @@ pub fn start(listener: Listener, hello: Hello, peers: BTreeMap<ReplicaId, String
     }
 }
 
-/// Returns replicas 1 and 2, configured as each other's peers.
 pub fn pair(options: Options) -> (End, End) {
-    let (one, two) = (listen_with(options.clone()), listen_with(options));
-    let (first, second) = (address(&one), address(&two));
-    let one = start(one, hello(1), peers([(2, &second)]));
-    let two = start(two, hello(2), peers([(1, &first)]));
-    (one, two)
+    (
+        start(listen_with(options.clone())),
+        start(listen_with(options)),
+    )
 }
 
 pub fn message(from: u64, to: u64, body: Body) -> Message {

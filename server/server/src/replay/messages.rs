@@ -136,5 +136,8 @@ fn kind(body: &Body) -> &'static str {
         Body::LaterIncarnation(_) => "LaterIncarnation",
         Body::Readmit { .. } => "Readmit",
         Body::ReleaseEntries(_) => "ReleaseEntries",
+        Body::Stopped => "Stopped",
+        Body::Ping(_) => "Ping",
+        Body::Pong(..) => "Pong",
     }
 }

@@ -156,7 +156,7 @@ fn p59_cluster_recovers_from_its_last_member() {
     soon(&others, &["put", "other", "side"]);
     until("the old members to be rejected", || {
         let logged = three[0].logged();
-        logged.contains("connection rejected")
+        logged.contains("cannot use replica")
             && logged.contains(&format!(
                 "it belongs to cluster {old:0>16}, this replica to {new:0>16}"
             ))

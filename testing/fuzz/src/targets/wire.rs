@@ -4,13 +4,13 @@ use std::io::{self, Read};
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::{Codec, Message, ReplicaId};
+use little_raft_core::{Codec, Message};
+use little_raft_net::Options;
 use little_raft_net::fuzzing::{answer, frame, frames, greeting, read_answer, read_greeting};
-use little_raft_net::{Hello, Options};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
-use crate::values::{id, list, message, number};
+use crate::values::{list, message, number};
 
 const HEADER_BYTES: usize = 12;
 /// The size of a connection's read buffer, doubled to allow for a partially received frame.
@@ -94,9 +94,8 @@ impl Read for ShortReads<'_> {
 }
 
 pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
-    let (who, wanted) = (hello(u)?, id(u)?);
-    let address = u.choose(&["", "127.0.0.1:7001", "größe:1"])?;
-    let mut greeting = greeting(who, wanted, address).to_vec();
+    let who = number(u)?;
+    let mut greeting = greeting(who).to_vec();
     assert_eq!(read_greeting(&greeting), Ok(who));
     let text = u.arbitrary::<String>()?;
     let said = if u.arbitrary()? { Ok(who) } else { Err(text) };
@@ -115,15 +114,6 @@ pub fn run_handshake(u: &mut Unstructured<'_>) -> Result<()> {
         });
     }
     Ok(())
-}
-
-fn hello(u: &mut Unstructured<'_>) -> Result<Hello> {
-    Ok(Hello {
-        cluster: number(u)?,
-        replica: ReplicaId(number(u)?),
-        directory_id: number(u)?,
-        incarnation: number(u)?,
-    })
 }
 
 /// Recomputes the length and the checksum of a handshake message.

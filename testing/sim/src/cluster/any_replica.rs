@@ -1,11 +1,12 @@
 //! A running replica: either a full replica or a witness.
 
+use std::borrow::Cow;
 use std::fmt::Debug;
 use std::io::{self, Read};
 use std::marker::PhantomData;
 
 use little_raft::Context;
-use little_raft::cluster::Membership;
+use little_raft::cluster::{Membership, Message};
 use little_raft::error::{ProposeError, ReadError, StopReason};
 
 use little_raft::internals::PeerReply;
@@ -61,6 +62,14 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
             has_leader: raft.leader().is_some(),
             applied: self.applied(),
         }
+    }
+
+    pub(super) fn destination(&self, message: &Message) -> Option<Cow<'_, str>> {
+        each!(self, replica => replica.engine.destination(message))
+    }
+
+    pub(super) fn stop_notices(&self) -> Vec<Message> {
+        each!(self, replica => replica.engine.stop_notices().map(|it| *it).collect())
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -189,8 +198,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         let (base, last) = (raft.base().index, raft.last().index);
         let mut output = witness.run(part, now, random)?;
         let begins = witness.engine.raft().base().index;
-        let hands_over =
-            |message: &little_raft::cluster::Message| matches!(message.body, Body::TimeoutNow);
+        let hands_over = |message: &Message| matches!(message.body, Body::TimeoutNow);
         if output.messages.iter().any(hands_over) {
             output.noted = Some("witness transferred leadership");
         } else if begins > last {
@@ -225,7 +233,6 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
         EngineInput::Scrubbed(finding) => EngineInput::Scrubbed(finding),
-        EngineInput::Found(id, address) => EngineInput::Found(id, address),
         EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
         EngineInput::Skip(command) => EngineInput::Skip(command),
         EngineInput::Raft(input) => EngineInput::Raft(input),

@@ -62,6 +62,7 @@ const REACHED: &[&str] = &[
     "disk corrupted during repair",
     "member repaired",
     "power failure during a repair",
+    "replica stopped during a repair",
     "snapshot fetched before startup",
     "quorum with a member re-admitted while a peer was offline",
     "write issued during sync",

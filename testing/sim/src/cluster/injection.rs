@@ -149,7 +149,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// removal notice.
     fn forge(&mut self, id: u64) {
         let honest = self.due.values().find_map(|due| match due {
-            SimEvent::Arrive(message) if message.to.0 == id => Some(message.clone()),
+            SimEvent::Arrive(to, message) if (*to, message.to.0) == (id, id) => {
+                Some(message.clone())
+            }
             _ => None,
         });
         let Some(mut forged) = honest else {
@@ -226,7 +228,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Drops in-flight messages on partitioned links.
     pub(super) fn drop_partitioned_messages(&mut self) {
         let is_lost = |due: &SimEvent| match due {
-            SimEvent::Arrive(message) => self.cut.contains(&(message.from.0, message.to.0)),
+            SimEvent::Arrive(to, message) => self.cut.contains(&(message.from.0, *to)),
             _ => false,
         };
         self.due.retain(|_, due| !is_lost(due));

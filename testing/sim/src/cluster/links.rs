@@ -56,6 +56,7 @@ impl Links {
     pub(super) fn transmit(
         &mut self,
         now: u64,
+        to: u64,
         message: &Message,
         random: &mut Random,
     ) -> Option<u64> {
@@ -64,7 +65,7 @@ impl Links {
         }
         let link = self
             .links
-            .entry((message.from.0, message.to.0))
+            .entry((message.from.0, to))
             .or_insert_with(|| Link {
                 limits: Limits {
                     latency: self.limits.latency / random.pick(&[1, 1, 1, 10]),

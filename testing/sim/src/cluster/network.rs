@@ -1,18 +1,17 @@
-//! Replica addresses. Messages are routed with the real transport's address discovery, so replicas
-//! can change their addresses. One replica may move to a new address, two replicas may swap
-//! addresses, or a majority may move at once.
+//! Replica addresses. A message goes to the address that the sender's engine has chosen. One replica
+//! may move to a new address, two replicas may swap addresses, or a majority may move at once.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use little_raft::Pending;
-use little_raft::cluster::{Membership, ReplicaId};
+use little_raft::cluster::{Membership, Message};
 use little_raft::error::MembersError;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Change;
 use little_raft_engine::{ChangeRequest, EngineInput, Responder, check_expected, may_be_expected};
-use little_raft_net::{Addresses, DialOutcome, Report};
 
+use super::any_replica::AnyReplica;
 use super::fault::Fault;
 use super::world::{SimEvent, World, address};
 use crate::clock::MILLI;
@@ -20,20 +19,13 @@ use crate::clock::MILLI;
 /// Faults that can remove a member permanently.
 const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault::LostMajority];
 
-/// The address of each replica, and the peer addresses that each replica has stored.
+/// The addresses at which the replicas listen.
 #[derive(Default)]
 pub(super) struct Network {
-    homes: BTreeMap<u64, Endpoint>,
-    /// The open connections, each with the address that was dialed.
-    connections: BTreeMap<(u64, u64), String>,
+    /// The replicas that have moved.
+    moved: BTreeMap<u64, String>,
     /// The number of new addresses assigned by moves.
     new_addresses: u64,
-}
-
-#[derive(Default)]
-struct Endpoint {
-    address: String,
-    known: Addresses,
 }
 
 /// A replica that has requested to join and has not started yet.
@@ -46,160 +38,50 @@ pub(super) struct Joining {
 impl Network {
     /// Returns the address at which a replica currently listens.
     pub(super) fn address_of(&self, id: u64) -> String {
-        let home = self.homes.get(&id);
-        home.map_or_else(|| address(id), |home| home.address.clone())
-    }
-
-    fn home(&mut self, id: u64) -> &mut Endpoint {
-        let home = || Endpoint {
-            address: address(id),
-            ..Endpoint::default()
-        };
-        self.homes.entry(id).or_insert_with(home)
+        self.moved.get(&id).cloned().unwrap_or_else(|| address(id))
     }
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    fn has_addresses(&self) -> bool {
+    pub(super) fn has_addresses(&self) -> bool {
         self.faults.allows(Fault::Move)
     }
 
-    fn runs(&self, id: u64) -> bool {
-        let host = self.hosts.get(&id);
-        host.is_some_and(|host| host.running.is_some())
-    }
-
-    /// Clears the connections and the stored peer addresses of a replica that has restarted, and
-    /// configures the replica with its current address.
-    pub(super) fn reset_addresses(&mut self, id: u64) {
-        if !self.has_addresses() {
-            return;
-        }
-        let connections = &mut self.network.connections;
-        connections.retain(|(from, to), _| *from != id && *to != id);
-        let home = self.network.home(id);
-        home.known = Addresses::default();
-        let found = EngineInput::Found(ReplicaId(id), home.address.clone());
-        self.give(id, found);
-    }
-
-    /// Returns whether `from` can reach `to`. The sender connects to all members, even those for
-    /// which it has no messages. These connections are needed for address discovery, because a new
-    /// learner may be the only member that all the other members can reach.
-    pub(super) fn finds(&mut self, from: u64, to: u64) -> bool {
-        if !self.has_addresses() {
-            return true;
-        }
-        for member in self.look_up_members(from) {
-            if member != to && member != from {
-                self.connect(from, member);
+    /// Returns the host that receives a message from `sender`. Unless replicas can move, every
+    /// address of a replica is an alias for its host, so that wrong ones can be recorded freely.
+    pub(super) fn recipient(&self, sender: &AnyReplica<M>, message: &Message) -> Option<u64> {
+        let address = sender.destination(message)?;
+        let listens = |id: &u64| match self.network.moved.get(id) {
+            Some(moved) => *moved == address,
+            None => {
+                address
+                    .strip_prefix("replica ")
+                    .and_then(|it| it.parse().ok())
+                    == Some(*id)
             }
-        }
-        self.connect(from, to)
-    }
-
-    /// Connects to the other replica if necessary, and returns whether a connection exists.
-    fn connect(&mut self, from: u64, to: u64) -> bool {
-        if self.network.connections.contains_key(&(from, to)) && self.runs(to) {
-            return true;
-        }
-        self.network.connections.remove(&(from, to));
-        let found = self.dial(from, to).or_else(|| {
-            self.ask_others(from, to);
-            self.dial(from, to)
-        });
-        let Some(found) = found else {
-            return false;
         };
-        self.greet(from, to);
-        let is_elsewhere = self.network.home(from).known.recorded(ReplicaId(to)) != Some(&found);
-        if is_elsewhere {
-            self.reach("replica discovered at an unrecorded address");
-        }
-        self.network.connections.insert((from, to), found.clone());
-        self.give(from, EngineInput::Found(ReplicaId(to), found));
-        true
-    }
-
-    /// Adopts the addresses in the membership, closes connections to outdated addresses, and
-    /// returns the member IDs.
-    fn look_up_members(&mut self, from: u64) -> Vec<u64> {
-        let Some(running) = self.hosts.get(&from).and_then(|host| host.running.as_ref()) else {
-            return Vec::new();
-        };
-        let members = &running.membership().members;
-        let home = self.network.home(from);
-        let mut moved = Vec::new();
-        for member in members {
-            if home.known.record(member.id, &member.address) {
-                moved.push(member);
-            }
-        }
-        for member in moved {
-            let link = (from, member.id.0);
-            let connections = &mut self.network.connections;
-            if connections
-                .get(&link)
-                .is_some_and(|existing| *existing != member.address)
-            {
-                connections.remove(&link);
-            }
-        }
-        members.iter().map(|member| member.id.0).collect()
-    }
-
-    fn dial(&mut self, from: u64, to: u64) -> Option<String> {
-        let known = self.network.home(from).known.clone();
-        let found = known.find(ReplicaId(to), |address| {
-            let homes = self.network.homes.iter();
-            let mut there = homes.filter(|(_, home)| home.address == address);
-            let answers = |id: &u64| {
-                let is_cut = [(from, *id), (*id, from)]
-                    .iter()
-                    .any(|link| self.cut.contains(link));
-                !is_cut && self.runs(*id)
-            };
-            match there.find(|(id, _)| answers(id)) {
-                Some((id, _)) if *id == to => DialOutcome::Wanted(()),
-                Some(_) => DialOutcome::Another,
-                None => DialOutcome::Nobody,
-            }
-        });
-        found.map(|(_, address)| address)
-    }
-
-    /// Requests addresses from all reachable members when `to` cannot be found.
-    fn ask_others(&mut self, from: u64, to: u64) {
-        let others = self.look_up_members(from).into_iter();
-        let others: Vec<u64> = others
-            .filter(|other| *other != from && *other != to)
-            .collect();
-        for other in others {
-            if self.dial(from, other).is_some() {
-                self.tell_reports(from, other);
-            }
+        if self.has_addresses() {
+            self.hosts.keys().copied().find(listens)
+        } else {
+            Some(message.to.0)
         }
     }
 
-    /// Performs the handshake, in which the dialing replica sends its own address and receives the
-    /// addresses of replicas that have moved.
-    fn greet(&mut self, from: u64, to: u64) {
-        let report = Report {
-            replica: ReplicaId(from),
-            incarnation: self.hosts[&from].start,
-            address: self.network.home(from).address.clone(),
-        };
-        self.network.home(to).known.record_address(report);
-        self.tell_reports(from, to);
+    /// Pairs each message with its recipient.
+    pub(super) fn route(
+        &self,
+        sender: &AnyReplica<M>,
+        messages: Vec<Message>,
+    ) -> Vec<(u64, Message)> {
+        let route = |message| Some((self.recipient(sender, &message)?, message));
+        messages.into_iter().filter_map(route).collect()
     }
 
-    fn tell_reports(&mut self, from: u64, to: u64) {
-        let reports = self.network.home(to).known.reports();
-        let dialer = &mut self.network.home(from).known;
-        for report in reports {
-            if dialer.recorded(report.replica).is_some() {
-                dialer.record_address(report);
-            }
+    /// Sends the messages of a running replica.
+    pub(super) fn send_from(&mut self, id: u64, messages: Vec<Message>) {
+        let sender = self.hosts[&id].running.as_ref();
+        for (to, message) in sender.map_or(Vec::new(), |it| self.route(it, messages)) {
+            self.send(to, message);
         }
     }
 
@@ -213,10 +95,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .iter()
             .filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
-        let misplaced = recorded.find(|member| {
-            let home = self.network.homes.get(&member.id.0);
-            home.is_some_and(|home| home.address != member.address)
-        });
+        let misplaced = recorded.find(|it| self.network.address_of(it.id.0) != it.address);
         misplaced.map(|member| member.id.0)
     }
 
@@ -270,9 +149,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let moving = match self.random.below(3) {
             0 if !others.is_empty() => {
                 let other = self.random.pick(&others);
-                let ours = self.network.home(id).address.clone();
-                let theirs = std::mem::replace(&mut self.network.home(other).address, ours);
-                self.network.home(id).address = theirs;
+                let [ours, theirs] = [id, other].map(|id| self.network.address_of(id));
+                self.network.moved.extend([(id, theirs), (other, ours)]);
                 self.reach("two replicas swapped addresses");
                 vec![id, other]
             }
@@ -287,7 +165,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if !is_swap {
                 self.network.new_addresses += 1;
                 let new = format!("new place {}", self.network.new_addresses);
-                self.network.home(id).address = new;
+                self.network.moved.insert(id, new);
             }
             self.kill(id);
         }

@@ -12,7 +12,7 @@ use little_raft::internals::{
 };
 use little_raft::raw::RawStateMachine;
 use little_raft::storage::Storage;
-use little_raft_core::{Config, Input, Membership, Message, Now};
+use little_raft_core::{Config, Input, Member, Membership, Now};
 use little_raft_engine::EngineInput;
 
 use super::any_replica::{AnyReplica, WitnessMachine};
@@ -103,7 +103,16 @@ impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
                 &world.hosts[&self.peers.id].setup,
                 opened.member_file.take(),
             );
-            let replica = Replica::start(self.disk, setup, *opened, host.now())?;
+            let is_recovered = opened.is_recovered;
+            let mut replica = Replica::start(self.disk, setup, *opened, host.now())?;
+            let (id, address) = (self.peers.id, world.network.address_of(self.peers.id));
+            let mut members = setup.bootstrap.initial_members.clone();
+            members.retain(|member| !is_recovered && member.id.0 != id);
+            members.push(Member::voter(id, address.clone()));
+            let own = world.has_addresses().then_some(address);
+            replica
+                .engine
+                .configure_addresses(host.now(), own, &members);
             Ok((wrap(Box::new(replica)), writer))
         })
     }
@@ -197,18 +206,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .filter_map(|peer| Some(self.reachable(id, *peer)?.peer_info()))
             .filter(|reply| !own.initial_members.is_empty() || reply.cluster == own.cluster)
             .collect()
-    }
-
-    /// Records that a member of another cluster has dialed a replica, as the transport does.
-    pub(super) fn note_foreign_peer(&self, message: &Message) {
-        if self.disks.is_some()
-            && let Some(host) = self.hosts.get(&message.to.0)
-            && let Some(running) = &host.running
-            && running.raft().config().cluster != message.cluster
-        {
-            host.foreign_peers
-                .add(self.network.address_of(message.from.0));
-        }
     }
 
     pub(super) fn check_cluster(&mut self, id: u64, start: u64) {

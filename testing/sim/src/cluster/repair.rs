@@ -13,6 +13,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Membership, ReplicaId};
 use little_raft_engine::{ChangeRequest, EngineInput, Responder};
 
+use super::any_replica::AnyReplica;
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
 use super::fault::Fault;
 use super::lost_data::LOG_DIR;
@@ -79,6 +80,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn begin_repair(&mut self, id: u64, corruption: Corruption) {
         self.log_event(format!("{id} begins a repair: {corruption:?}"));
+        let running = self.hosts[&id].running.as_ref();
+        self.send_from(id, running.map_or(Vec::new(), AnyReplica::stop_notices));
         let began = self.now;
         let host = self.host(id);
         host.running = None;
@@ -136,6 +139,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let host = self.host(id);
                 (host.last_error, host.repair) = (why, Some(repair));
                 self.at(RETRY_NANOS, SimEvent::AttemptRepair { id, start });
+                let may_stop = self.injects_faults && self.faults.allows(Fault::Stop);
+                if may_stop && self.random.chance(20) {
+                    self.reach("replica stopped during a repair");
+                    self.kill(id);
+                }
             }
             Step::Abandoned(error, _) => self.abandon_repair(id, &error),
             _ => unreachable!("node should be repairing"),

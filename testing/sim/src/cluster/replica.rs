@@ -168,6 +168,7 @@ struct Read {
 #[derive(Default)]
 pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
+    pub(super) foreign_peers: Vec<String>,
     pub(super) write: Option<Write>,
     /// The next part of the flight recording.
     pub(super) record: Option<RecordingChunk>,
@@ -361,6 +362,7 @@ impl<M: RawStateMachine> Replica<M> {
                 .map(|message| *message)
                 .collect(),
             write: outputs.write.as_ref().map(|work| work.write.clone()),
+            foreign_peers: outputs.foreign_peers,
             stop: outputs.stop,
             record: outputs.record,
             ..StepOutput::default()

@@ -76,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn silence(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
         let is_its =
-            |due: &SimEvent| matches!(due, SimEvent::Arrive(message) if message.from.0 == id);
+            |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.0 == id);
         self.due.retain(|_, due| !is_its(due));
     }
 }

@@ -42,7 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let id = match &due {
             SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } | SimEvent::Stop { id, .. } => *id,
             SimEvent::Unreachable { id, .. } | SimEvent::Crashed { id, .. } => *id,
-            SimEvent::Arrive(message) => message.to.0,
+            SimEvent::Arrive(to, _) => *to,
             _ => return Some(due),
         };
         let Some(host) = self.hosts.get_mut(&id) else {

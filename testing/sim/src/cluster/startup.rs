@@ -84,8 +84,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             matches!(error, StartError::Corrupt(_)) || Corruption::of_start(error).is_some();
         // The checksums of the log's files do not cover their format version, so corruption of that
         // field is not repaired automatically.
+        let is_other_format = text.contains("has format version");
+        // Without its recovery plan, a recovered directory no longer matches the former settings.
+        let lacks_plan = (text.contains("was bootstrapped by")
+            || text.contains("belongs to cluster"))
+            && !self.hosts[&id]
+                .disk
+                .paths()
+                .iter()
+                .any(|path| path.ends_with("recovered"));
         let needs_operator =
-            text.contains("has format version") || (is_corrupt && !self.hosts[&id].setup.heals);
+            is_other_format || lacks_plan || (is_corrupt && !self.hosts[&id].setup.heals);
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if self.is_too_old(&text) {
@@ -154,7 +163,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let start = self.hosts[&id].start;
         self.at(SECOND, SimEvent::CheckCluster { id, start });
         self.log_event(format!("{id} starts (incarnation {start})"));
-        self.reset_addresses(id);
         self.wake(id);
     }
 

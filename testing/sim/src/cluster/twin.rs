@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use little_raft::cluster::ReplicaId;
 use little_raft::internals::Step;
 use little_raft::raw::RawStateMachine;
+use little_raft_core::message::Body;
 use little_raft_core::{Change, Now};
 use little_raft_wal::CorruptDirectory;
 
@@ -109,10 +110,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .and_then(|deadline| twin.clock.reaches(deadline));
         let wake = wake.filter(|wake| *wake <= twin.until);
         let messages = output.map(|output| output.messages).unwrap_or_default();
-        if !messages.is_empty() {
+        if messages
+            .iter()
+            .any(|it| matches!(it.body, Body::RequestVote(_)))
+        {
             self.reach("clone requested votes");
         }
-        messages.into_iter().for_each(|message| self.send(message));
+        let sender = self.twin.as_ref().map(|twin| &twin.running);
+        for (to, message) in sender.map_or(Vec::new(), |it| self.route(it, messages)) {
+            self.send(to, message);
+        }
         if let Some(wake) = wake {
             self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
         } else {

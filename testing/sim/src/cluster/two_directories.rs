@@ -117,13 +117,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Sends the candidate's messages, and delivers the replies.
     fn exchange(&mut self, candidate: &mut Candidate<M>) -> Result<(), Violation> {
-        for message in mem::take(&mut candidate.outbox) {
-            self.send(message);
+        for (to, message) in self.route(&candidate.replica, mem::take(&mut candidate.outbox)) {
+            self.send(to, message);
         }
         let until = self.now + 20 * MILLI;
         while let Some((_, due)) = self.due.first_key_value().filter(|(at, _)| at.0 < until) {
-            if let SimEvent::Arrive(message) = due
-                && message.to.0 == candidate.id
+            if let SimEvent::Arrive(to, message) = due
+                && *to == candidate.id
             {
                 candidate
                     .replica

@@ -12,6 +12,7 @@ use little_raft::internals::{Corruption, ForeignPeers, MemberFileWriter, cluster
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Identity;
+use little_raft_core::message::Body;
 use little_raft_core::{Entry, Input, Leases, Now};
 use little_raft_engine::{ApplierConfig, EngineConfig, EngineInput};
 use little_raft_tools::record::playback::{self, Record};
@@ -66,7 +67,8 @@ pub(super) enum SimEvent {
         id: u64,
         start: u64,
     },
-    Arrive(Box<Message>),
+    /// A message arrives at a host, which may not be the intended one.
+    Arrive(u64, Box<Message>),
     /// A replica is notified that its messages to a peer may have been lost.
     Unreachable {
         id: u64,
@@ -138,7 +140,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) repair: Option<Repair>,
     /// The writer of the member file, and the membership that it has last received.
     pub(super) member_file: Option<(MemberFileWriter, Option<Membership>)>,
-    /// The members of other clusters that have dialed this process.
+    /// The members of other clusters that have pinged this process.
     pub(super) foreign_peers: ForeignPeers,
     pub(super) node: Option<AnyNode<M>>,
     /// The incarnation number. Events for earlier incarnations are ignored.
@@ -434,17 +436,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                     self.wake(id);
                 }
             }
-            SimEvent::Arrive(message) => {
-                let message = self.carried(&message);
-                self.note_foreign_peer(&message);
-                let to = message.to.0;
-                let host = self.hosts.get_mut(&to);
-                if let Some(host) = host.filter(|host| host.running.is_some()) {
-                    host.heard = self.now;
-                    self.checks.arrives(self.now, &message);
-                }
-                self.give(to, EngineInput::message(message.into()));
-            }
+            SimEvent::Arrive(to, message) => self.arrive(to, &message),
             SimEvent::Unreachable { id, peer } => {
                 let input = Input::Unreachable(ReplicaId(peer));
                 self.give(id, EngineInput::Raft(input));
@@ -484,6 +476,31 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.check_commit_pause();
         self.poll_transfers();
         self.check()
+    }
+
+    fn arrive(&mut self, to: u64, message: &Message) {
+        let message = self.carried(message);
+        let Some(host) = self.hosts.get_mut(&to).filter(|it| it.running.is_some()) else {
+            return;
+        };
+        match &message.body {
+            Body::Pong(ping, _) => {
+                let sender = host
+                    .running
+                    .as_ref()
+                    .and_then(|it| it.membership().member(message.from));
+                if sender.is_some_and(|it| it.address != ping.target) {
+                    self.reach("replica discovered at an unrecorded address");
+                }
+            }
+            Body::Ping(_) => {}
+            _ if message.to.0 != to => {}
+            _ => {
+                host.heard = self.now;
+                self.checks.arrives(self.now, &message);
+            }
+        }
+        self.give(to, EngineInput::message(message.into()));
     }
 
     pub(super) fn check(&mut self) -> Result<(), Violation> {
@@ -764,10 +781,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.note_agreement(id);
         }
         self.pause_in_round(id, &output.messages);
-        output
-            .messages
-            .into_iter()
-            .for_each(|message| self.send(message));
+        self.send_from(id, output.messages);
+        if self.disks.is_some() {
+            let foreign_peers = output.foreign_peers.into_iter();
+            foreign_peers.for_each(|address| self.hosts[&id].foreign_peers.add(address));
+        }
         self.schedule(id);
         let counted = output.noted.into_iter().chain(output.reached);
         counted.for_each(|what| self.reach(what));
@@ -852,11 +870,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    pub(super) fn send(&mut self, message: Message) {
-        let (from, to) = (message.from.0, message.to.0);
-        if !self.finds(from, to) {
-            return;
-        }
+    pub(super) fn send(&mut self, to: u64, message: Message) {
+        let from = message.from.0;
         let environment = if self.faults.allows(Fault::Loss) {
             self.environment
         } else {
@@ -874,8 +889,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             return;
         }
         if let Some(links) = &mut self.links {
-            if let Some(after) = links.transmit(self.now, &message, &mut self.random) {
-                self.at(after, SimEvent::Arrive(Box::new(message)));
+            if let Some(after) = links.transmit(self.now, to, &message, &mut self.random) {
+                self.at(after, SimEvent::Arrive(to, Box::new(message)));
             }
             return;
         }
@@ -894,7 +909,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 after = after.max(last.saturating_sub(self.now) + 1);
                 *last = self.now + after;
             }
-            self.at(after, SimEvent::Arrive(Box::new(message.clone())));
+            self.at(after, SimEvent::Arrive(to, Box::new(message.clone())));
         }
     }
 

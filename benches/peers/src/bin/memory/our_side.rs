@@ -21,7 +21,7 @@ impl Group {
         let hub = MemoryCluster::new();
         let replicas = (1..=3u64).map(|id| {
             Replica::<Machine>::builder(id)
-                .members((1..=3u64).map(|id| (id, "")))
+                .members((1..=3u64).map(|id| (id, id.to_string())))
                 .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
                 .start(|| Machine(0))

@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Member, Message, ReplicaId};
+use little_raft_core::{Message, ReplicaId};
 
-use crate::transport::{Cluster, Inbox};
+use super::{Cluster, Inbox, Reply};
 
 /// An in-process transport that passes each message directly to its recipient.
 ///
-/// It also supports [requests](Cluster::request). Any non-empty string can serve as a member's
-/// address.
+/// It routes by address, as a network does, and supports [requests](Cluster::request). Any
+/// non-empty string can serve as a member's address.
 ///
 /// ```
 /// # use little_raft::cluster::MemoryCluster;
@@ -39,11 +39,8 @@ struct Hub {
 
 #[derive(Default)]
 struct Links {
-    /// The started links by id and start number. If an id has several, the newest one receives.
-    inboxes: BTreeMap<(ReplicaId, u64), Inbox>,
-    /// The replica at each address. A replica registers only its own address, so that a peer with
-    /// an outdated membership cannot overwrite the mapping.
-    addresses: BTreeMap<String, ReplicaId>,
+    /// The started links by start number. If an address has several, the oldest one receives.
+    inboxes: BTreeMap<u64, (ReplicaId, Inbox)>,
     cut: BTreeSet<(ReplicaId, ReplicaId)>,
 }
 
@@ -53,8 +50,8 @@ impl MemoryCluster {
         Self::default()
     }
 
-    /// Returns the transport for the replica `id`. For a [`Client`](crate::Client), use an id that
-    /// no replica has, such as 0.
+    /// Returns the transport for the replica `id`, by which [`cut`](Self::cut) refers to it. For a
+    /// [`Client`](crate::Client), use an id that no replica has, such as 0.
     pub fn link<I: Into<ReplicaId>>(&self, id: I) -> impl Cluster + use<I> {
         MemoryLink {
             hub: self.clone(),
@@ -76,7 +73,7 @@ impl MemoryCluster {
     pub fn isolate(&self, id: impl Into<ReplicaId>) {
         let id = id.into();
         self.change(|links| {
-            let others = links.inboxes.keys().filter(|(other, _)| *other != id);
+            let others = links.inboxes.values().filter(|(other, _)| *other != id);
             let both = others.flat_map(|&(other, _)| [(id, other), (other, id)]);
             links.cut.extend(both);
         });
@@ -115,7 +112,7 @@ struct MemoryLink {
 /// A cache of the reachable replicas, which avoids contention on the hub's lock.
 #[derive(Default)]
 struct Routes {
-    inboxes: BTreeMap<ReplicaId, Inbox>,
+    inboxes: BTreeMap<String, (ReplicaId, Inbox)>,
     version: u64,
 }
 
@@ -124,14 +121,13 @@ impl MemoryLink {
         let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
         if routes.version != self.hub.version() {
             let links = self.hub.links();
-            let inboxes = links.inboxes.iter();
-            routes.inboxes = BTreeMap::new();
+            let inboxes = links.inboxes.values().rev();
+            routes.inboxes = inboxes
+                .map(|it| (it.1.address().into(), it.clone()))
+                .collect();
             routes
                 .inboxes
-                .extend(inboxes.map(|((to, _), inbox)| (*to, inbox.clone())));
-            routes
-                .inboxes
-                .retain(|to, _| !links.cut.contains(&(self.id, *to)));
+                .retain(|_, (to, _)| !links.cut.contains(&(self.id, *to)));
             routes.version = self.hub.version();
         }
         routes
@@ -142,23 +138,14 @@ impl Cluster for MemoryLink {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.hub.change(|links| {
             let number = *self.number.insert(self.hub.version());
-            links.inboxes.insert((self.id, number), inbox);
+            links.inboxes.insert(number, (self.id, inbox));
         });
         Ok(())
     }
 
-    fn send(&self, to: ReplicaId, message: Box<Message>) {
-        if let Some(inbox) = self.routes().inboxes.get(&to) {
+    fn send(&self, address: &str, message: Box<Message>) {
+        if let Some((_, inbox)) = self.routes().inboxes.get(address) {
             inbox.deliver(message);
-        }
-    }
-
-    fn members_changed(&self, members: &[Member]) {
-        let is_own = |member: &&Member| member.id == self.id && !member.address.is_empty();
-        if let Some(own) = members.iter().find(is_own) {
-            let addresses = &mut self.hub.links().addresses;
-            addresses.retain(|_, id| *id != self.id);
-            addresses.insert(own.address.clone(), self.id);
         }
     }
 
@@ -166,17 +153,23 @@ impl Cluster for MemoryLink {
         4 << 20
     }
 
-    fn request(&self, address: &str, request: Bytes, timeout: Duration) -> io::Result<Bytes> {
-        let to = self.hub.links().addresses.get(address).copied();
-        let route = to.and_then(|to| Some((to, self.routes().inboxes.get(&to)?.clone())));
-        let (to, inbox) = route.ok_or(ErrorKind::ConnectionRefused)?;
-        // The replica responds on a separate thread, so that the caller can time out.
-        let (sender, receiver) = mpsc::channel();
-        let thread = thread::Builder::new().name("raft-respond".into());
-        thread.spawn(move || sender.send(inbox.respond(request)))?;
-        let response = receiver.recv_timeout(timeout).ok();
-        let is_cut = self.hub.links().cut.contains(&(to, self.id));
-        Ok(response.filter(|_| !is_cut).ok_or(ErrorKind::TimedOut)?)
+    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
+        let Some((to, inbox)) = self.routes().inboxes.get(address).cloned() else {
+            return reply(Err(ErrorKind::ConnectionRefused.into()));
+        };
+        let (hub, reverse_link, pending) =
+            (self.hub.clone(), (to, self.id), inbox.respond(request));
+        let wait = move || {
+            let response = pending.wait_timeout(timeout).ok();
+            let response = response.filter(|_| !hub.links().cut.contains(&reverse_link));
+            reply(response.unwrap_or_else(|| Err(ErrorKind::TimedOut.into())));
+        };
+        // Without a thread, dropping `reply` fails the request.
+        drop(
+            thread::Builder::new()
+                .name("raft-request".into())
+                .spawn(wait),
+        );
     }
 }
 
@@ -184,7 +177,7 @@ impl Drop for MemoryLink {
     fn drop(&mut self) {
         if let Some(number) = self.number {
             self.hub.change(|links| {
-                links.inboxes.remove(&(self.id, number));
+                links.inboxes.remove(&number);
             });
         }
     }

@@ -1,6 +1,6 @@
 //! Updates the membership when a member is reachable at an address other than its recorded address.
 //!
-//! The network uses a new address as soon as the member responds there, but the change is only
+//! A new address is used as soon as the member responds there, but the change is only
 //! recorded after ten election timeouts. Without this delay, a process started from a copy of a
 //! member's data directory could replace that member while the member restarts.
 //!

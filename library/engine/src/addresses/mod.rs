@@ -1,0 +1,226 @@
+//! Determines the address to which each message is sent, on any transport.
+//!
+//! The membership is not enough. A new, wiped or lagging replica must reply to a leader that its
+//! membership does not list, and a member may have restarted at another address. Every replica
+//! therefore *pings* each member, about once per second:
+//!
+//! - A ping contains the sender's address, so its recipient can reply even to an unknown replica.
+//! - The reply confirms which replica listens at the address that was pinged. If the recorded
+//!   address fails, the other candidates are tested (`peer.rs`).
+//! - The reply also contains the addresses of the members that the sender cannot reach, so two
+//!   members that have both moved find each other through a third.
+//!
+//! Once a new address has been in use for a while, it is recorded in the membership (`changes.rs`).
+//! Safety never depends on any of this, because the core ignores messages for another recipient.
+
+mod changes;
+mod peer;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use little_raft_core::message::{Body, Ping};
+use little_raft_core::{Member, Message, ReplicaId};
+
+pub(crate) use self::changes::AddressChanges;
+use self::peer::Peer;
+
+/// The interval between two rounds of pings, in nanoseconds. It starts at the minimum after a
+/// change, and doubles for as long as a member does not respond.
+const INTERVAL_MIN: u64 = 50_000_000;
+const INTERVAL_MAX: u64 = 1_000_000_000;
+/// The maximum number of replicas outside the membership whose addresses are kept.
+const GUESTS_MAX: usize = 256;
+/// The length above which an address from a peer is ignored.
+const ADDRESS_BYTES_MAX: usize = 1024;
+
+/// The addresses of a replica and of its peers. All times are on the monotonic clock.
+#[derive(Debug)]
+pub(crate) struct AddressBook {
+    id: ReplicaId,
+    /// This replica's configured address, which takes precedence over its recorded one.
+    pub(crate) advertised: Option<String>,
+    /// This replica's address in the last membership that listed it.
+    recorded: String,
+    members: Vec<Member>,
+    peers: BTreeMap<ReplicaId, Peer>,
+    next_round: Option<u64>,
+    interval: u64,
+}
+
+impl AddressBook {
+    pub(crate) fn new(id: ReplicaId) -> Self {
+        Self {
+            id,
+            advertised: None,
+            recorded: String::new(),
+            members: Vec::new(),
+            peers: BTreeMap::new(),
+            next_round: None,
+            interval: INTERVAL_MIN,
+        }
+    }
+
+    /// Returns the address to which `message` must be sent.
+    pub(crate) fn destination(&self, message: &Message) -> Option<Cow<'_, str>> {
+        match &message.body {
+            Body::Ping(ping) => Some(ping.target.clone().into()),
+            Body::Pong(ping, _) => Some(ping.source.clone().into()),
+            _ => self.route(message.to).map(|at| Cow::Borrowed(&**at)),
+        }
+    }
+
+    pub(crate) fn route(&self, id: ReplicaId) -> Option<&Arc<str>> {
+        self.peers.get(&id)?.route()
+    }
+
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (ReplicaId, &Arc<str>)> {
+        let peers = self.peers.iter();
+        peers.filter_map(|(id, peer)| Some((*id, peer.route()?)))
+    }
+
+    /// Returns the member whose recorded address is `address`.
+    pub(crate) fn member_at(&self, address: &str) -> Option<ReplicaId> {
+        let mut peers = self.peers.iter();
+        Some(*peers.find(|(_, peer)| peer.recorded() == Some(address))?.0)
+    }
+
+    /// Returns when [`begin_round`](Self::begin_round) is due.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        self.next_round
+    }
+
+    /// Adopts the addresses of a membership. An empty one leaves the configured members in place.
+    pub(crate) fn set_members(&mut self, now: u64, members: &[Member]) {
+        let is_same = |(a, b): (&Member, &Member)| a.id == b.id && a.address == b.address;
+        let is_unchanged =
+            members.len() == self.members.len() && members.iter().zip(&self.members).all(is_same);
+        if members.is_empty() || is_unchanged {
+            return;
+        }
+        for (id, peer) in &mut self.peers {
+            if !members.iter().any(|member| member.id == *id) {
+                peer.remove_from_members();
+            }
+        }
+        for Member { id, address, .. } in members {
+            if *id == self.id {
+                self.recorded.clone_from(address);
+            } else if !address.is_empty() {
+                self.peers.entry(*id).or_default().record(address);
+            }
+        }
+        self.members = members.to_vec();
+        self.limit_guests();
+        self.hurry(now);
+    }
+
+    /// Returns the pings to send, each with the replica that is expected to reply. An address fails
+    /// if it has not replied for `timeout`.
+    pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(ReplicaId, Ping)> {
+        let (mut targets, mut missing) = (Vec::new(), Vec::new());
+        for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
+            targets.extend(
+                peer.begin_round(now, timeout)
+                    .into_iter()
+                    .map(|at| (*id, at)),
+            );
+            missing.extend(peer.confirmed().is_none().then_some(*id));
+        }
+        let source = self.advertised.as_ref().unwrap_or(&self.recorded);
+        // Two members may have swapped addresses.
+        if !missing.is_empty() && *source != self.recorded && !self.recorded.is_empty() {
+            targets.push((ReplicaId(0), self.recorded.as_str().into()));
+        }
+        if missing.is_empty() {
+            self.interval = INTERVAL_MAX;
+        }
+        self.next_round = (!targets.is_empty()).then_some(now + self.interval);
+        self.interval = (2 * self.interval).min(INTERVAL_MAX);
+        let ping = |target: Arc<str>| Ping {
+            source: source.clone(),
+            target: target.to_string(),
+            missing: missing.clone(),
+        };
+        targets.into_iter().map(|(id, at)| (id, ping(at))).collect()
+    }
+
+    /// Handles a ping from a replica of this cluster. Returns the addresses that it is missing.
+    pub(crate) fn handle_ping(
+        &mut self,
+        now: u64,
+        from: ReplicaId,
+        ping: &Ping,
+    ) -> Vec<(ReplicaId, String)> {
+        if from != self.id {
+            self.peers.entry(from).or_default().last_contact = now;
+            self.report(now, from, &ping.source);
+            self.limit_guests();
+        }
+        let missing = self.peers.iter().filter(|it| ping.missing.contains(it.0));
+        let found = missing.filter_map(|(id, peer)| Some((*id, peer.confirmed()?.to_string())));
+        found.collect()
+    }
+
+    /// Handles a reply from `target`. `from` is `None` if the sender belongs to another cluster.
+    pub(crate) fn handle_pong(&mut self, now: u64, from: Option<ReplicaId>, target: &str) {
+        let mut has_news = false;
+        for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
+            if Some(*id) == from {
+                peer.report(target);
+                peer.confirm(target);
+            } else {
+                has_news |= peer.fail(target);
+            }
+        }
+        if has_news {
+            self.hurry(now);
+        }
+    }
+
+    /// Stores an address at which a known replica may listen. It is tested before it replaces the
+    /// recorded one.
+    pub(crate) fn report(&mut self, now: u64, id: ReplicaId, address: &str) {
+        let peer = self.peers.get_mut(&id).filter(|_| is_valid(address));
+        if peer.is_some_and(|peer| peer.report(address) && peer.confirmed().is_none()) {
+            self.hurry(now);
+        }
+    }
+
+    /// Records that the transport cannot deliver messages to the current address of `id`.
+    pub(crate) fn handle_unreachable(&mut self, now: u64, id: ReplicaId) {
+        let (Some(address), Some(peer)) = (self.route(id).cloned(), self.peers.get_mut(&id)) else {
+            return;
+        };
+        if peer.fail(&address) {
+            self.hurry(now);
+        }
+    }
+
+    /// Starts the next round now, or after the minimum interval if rounds are already frequent.
+    fn hurry(&mut self, now: u64) {
+        let is_frequent = self.next_round.is_some() && self.interval < INTERVAL_MAX;
+        let soon = if is_frequent { now + INTERVAL_MIN } else { now };
+        self.next_round = Some(self.next_round.map_or(soon, |at| at.min(soon)));
+        self.interval = INTERVAL_MIN;
+    }
+
+    fn limit_guests(&mut self) {
+        loop {
+            let guests = self.peers.iter().filter(|it| it.1.recorded().is_none());
+            let oldest = guests.clone().min_by_key(|(_, peer)| peer.last_contact);
+            match oldest.filter(|_| guests.count() > GUESTS_MAX) {
+                Some((&id, _)) => drop(self.peers.remove(&id)),
+                None => return,
+            }
+        }
+    }
+}
+
+/// Returns whether an address from a peer can be used.
+pub(crate) fn is_valid(address: &str) -> bool {
+    (1..=ADDRESS_BYTES_MAX).contains(&address.len())
+}

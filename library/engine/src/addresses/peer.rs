@@ -1,0 +1,142 @@
+//! The candidate addresses of one replica.
+
+use std::sync::Arc;
+
+/// An address at which a replica may listen.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    pub(super) address: Arc<str>,
+    state: State,
+    /// The time of the first ping since the last reply.
+    waiting_since: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Untested,
+    Confirmed,
+    Failed,
+}
+
+impl Candidate {
+    fn new(address: &str) -> Self {
+        Self {
+            address: address.into(),
+            state: State::Untested,
+            waiting_since: None,
+        }
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.state == State::Confirmed
+    }
+}
+
+/// The candidate addresses of a replica, in order of preference. They are distinct, and at least
+/// one of them exists.
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    /// The address in the membership, if the replica is a member.
+    recorded: Option<Candidate>,
+    /// An address that the replica or another member has reported.
+    reported: Option<Candidate>,
+    /// The previously recorded address. The replica may not have moved yet, or the new address may
+    /// be wrong, and correcting it requires a quorum.
+    former: Option<Candidate>,
+    /// The time of the replica's last ping.
+    pub(super) last_contact: u64,
+}
+
+impl Peer {
+    pub(super) fn recorded(&self) -> Option<&str> {
+        Some(&self.recorded.as_ref()?.address)
+    }
+
+    /// Returns the best address at which the replica responds.
+    pub(super) fn confirmed(&self) -> Option<&Arc<str>> {
+        Some(&self.candidates().find(|it| it.is_confirmed())?.address)
+    }
+
+    /// Returns the address to send messages to.
+    pub(super) fn route(&self) -> Option<&Arc<str>> {
+        let preferred = || Some(&self.candidates().next()?.address);
+        self.confirmed().or_else(preferred)
+    }
+
+    /// Stores the address from the membership.
+    pub(super) fn record(&mut self, address: &str) {
+        if self.recorded() == Some(address) {
+            return;
+        }
+        let is_same = |candidate: &mut Candidate| *candidate.address == *address;
+        let known = self.reported.take_if(is_same);
+        let known = known.or(self.former.take_if(is_same));
+        let candidate = known.unwrap_or_else(|| Candidate::new(address));
+        if let Some(former) = self.recorded.replace(candidate) {
+            self.former = Some(former);
+        }
+    }
+
+    /// Keeps only the current route, over which a removed member learns of its removal.
+    pub(super) fn remove_from_members(&mut self) {
+        self.reported = self.route().map(|address| Candidate::new(address));
+        (self.recorded, self.former) = (None, None);
+    }
+
+    /// Stores a reported address, unless the previous one still works. Returns whether it is new.
+    pub(super) fn report(&mut self, address: &str) -> bool {
+        let is_known = self.candidates().any(|it| *it.address == *address);
+        let is_new = !is_known && !self.reported.as_ref().is_some_and(Candidate::is_confirmed);
+        if is_new {
+            self.reported = Some(Candidate::new(address));
+        }
+        is_new
+    }
+
+    /// Records that the replica has responded at `address`.
+    pub(super) fn confirm(&mut self, address: &str) {
+        if let Some(candidate) = self.candidate(address) {
+            (candidate.state, candidate.waiting_since) = (State::Confirmed, None);
+        }
+        // The other candidates are no longer tested, so their state would become outdated.
+        if self.recorded() == Some(address) {
+            (self.reported, self.former) = (None, None);
+        }
+    }
+
+    /// Records that the replica is not at `address`. Returns whether that is news.
+    pub(super) fn fail(&mut self, address: &str) -> bool {
+        let candidate = self.candidate(address);
+        candidate.is_some_and(|it| std::mem::replace(&mut it.state, State::Failed) != State::Failed)
+    }
+
+    /// Returns the addresses to ping now. An address is tested only after all preferred ones have
+    /// failed, so a copy of a data directory receives no messages while the original responds.
+    pub(super) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<Arc<str>> {
+        let (mut targets, mut needs_another) = (Vec::new(), true);
+        for candidate in self.candidates_mut() {
+            if needs_another || candidate.is_confirmed() {
+                if now - *candidate.waiting_since.get_or_insert(now) >= timeout {
+                    candidate.state = State::Failed;
+                }
+                needs_another &= candidate.state == State::Failed;
+                targets.push(candidate.address.clone());
+            }
+        }
+        targets
+    }
+
+    fn candidate(&mut self, address: &str) -> Option<&mut Candidate> {
+        self.candidates_mut().find(|it| *it.address == *address)
+    }
+
+    fn candidates(&self) -> impl Iterator<Item = &Candidate> {
+        let all = [&self.recorded, &self.reported, &self.former];
+        all.into_iter().flatten()
+    }
+
+    fn candidates_mut(&mut self) -> impl Iterator<Item = &mut Candidate> {
+        let all = [&mut self.recorded, &mut self.reported, &mut self.former];
+        all.into_iter().flatten()
+    }
+}

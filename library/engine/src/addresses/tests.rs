@@ -1,0 +1,156 @@
+//! Address books that exchange pings over a network without delay.
+
+use std::collections::BTreeMap;
+
+use little_raft_core::message::Ping;
+use little_raft_core::{Member, ReplicaId};
+
+use super::{AddressBook, GUESTS_MAX, INTERVAL_MIN};
+
+const TIMEOUT: u64 = 400_000_000;
+const MEMBERS: [(u64, &str); 3] = [(1, "a"), (2, "b"), (3, "c")];
+
+/// The running replicas, by the address at which they listen.
+#[derive(Default)]
+struct Network {
+    books: BTreeMap<String, AddressBook>,
+    now: u64,
+}
+
+fn members(members: &[(u64, &str)]) -> Vec<Member> {
+    Vec::from_iter(members.iter().map(|(id, at)| Member::voter(*id, *at)))
+}
+
+impl Network {
+    fn with(replicas: &[(u64, &str)]) -> Self {
+        let mut network = Self::default();
+        for (id, address) in replicas {
+            network.start(*id, address, &MEMBERS);
+        }
+        network.run();
+        network
+    }
+
+    fn start(&mut self, id: u64, address: &str, known: &[(u64, &str)]) {
+        let mut book = AddressBook::new(ReplicaId(id));
+        book.advertised = Some(address.into());
+        book.set_members(self.now, &members(known));
+        self.books.insert(address.into(), book);
+    }
+
+    fn book(&mut self, address: &str) -> &mut AddressBook {
+        self.books.get_mut(address).unwrap()
+    }
+
+    fn route(&self, from: &str, to: u64) -> Option<&str> {
+        Some(self.books[from].route(ReplicaId(to))?)
+    }
+
+    /// Runs for five seconds, and returns all pings.
+    fn run(&mut self) -> Vec<Ping> {
+        let mut all = Vec::new();
+        for _ in 0..100 {
+            let now = self.now;
+            for address in Vec::from_iter(self.books.keys().cloned()) {
+                let book = self.book(&address);
+                if book.deadline().is_some_and(|at| at <= now) {
+                    for (_, ping) in book.begin_round(now, TIMEOUT) {
+                        self.exchange(&ping);
+                        all.push(ping);
+                    }
+                }
+            }
+            self.now += INTERVAL_MIN;
+        }
+        all
+    }
+
+    fn exchange(&mut self, ping: &Ping) {
+        let (now, from) = (self.now, self.books[&ping.source].id);
+        let Some(target) = self.books.get_mut(&ping.target) else {
+            return;
+        };
+        let (id, found) = (target.id, target.handle_ping(now, from, ping));
+        let source = self.book(&ping.source);
+        source.handle_pong(now, Some(id), &ping.target);
+        found
+            .iter()
+            .for_each(|(id, at)| source.report(now, *id, at));
+    }
+}
+
+#[test]
+fn replica_without_a_membership_can_reply() {
+    let mut network = Network::with(&[(1, "a")]);
+    network.start(2, "b", &[]);
+    network.run();
+    assert_eq!(network.route("b", 1), Some("a"));
+}
+
+#[test]
+fn copy_is_used_only_while_the_original_is_down() {
+    let mut network = Network::with(&[(1, "a"), (2, "b"), (2, "copy")]);
+    assert!(network.run().iter().all(|ping| ping.target != "copy"));
+    assert_eq!(network.route("a", 2), Some("b"));
+    network.books.remove("b");
+    network.run();
+    assert_eq!(network.route("a", 2), Some("copy"));
+    network.start(2, "b", &MEMBERS);
+    network.run();
+    assert_eq!(network.route("a", 2), Some("b"));
+}
+
+#[test]
+fn swapped_addresses_are_found() {
+    let network = Network::with(&[(2, "c"), (3, "b")]);
+    assert_eq!(network.route("c", 3), Some("b"));
+    assert_eq!(network.route("b", 2), Some("c"));
+}
+
+#[test]
+fn moved_members_find_each_other_through_a_third() {
+    let network = Network::with(&[(1, "a"), (2, "x"), (3, "y")]);
+    assert_eq!(network.route("x", 3), Some("y"));
+    assert_eq!(network.route("y", 2), Some("x"));
+}
+
+#[test]
+fn wrong_address_does_not_replace_a_working_one() {
+    let mut network = Network::with(&MEMBERS);
+    let (now, wrong) = (network.now, members(&[(1, "a"), (2, "wrong")]));
+    network.book("a").set_members(now, &wrong);
+    assert_eq!(network.route("a", 2), Some("b"));
+    network.run();
+    assert_eq!(network.route("a", 2), Some("b"));
+}
+
+#[test]
+fn removed_member_stays_reachable_but_is_not_pinged() {
+    let mut network = Network::with(&[(1, "a")]);
+    let now = network.now;
+    network.book("a").set_members(now, &members(&MEMBERS[..2]));
+    assert!(network.run().iter().all(|ping| ping.target == "b"));
+    assert_eq!(network.route("a", 3), Some("c"));
+}
+
+#[test]
+fn silent_member_is_pinged_once_per_second() {
+    let mut network = Network::with(&[(1, "a")]);
+    let pings = network.run();
+    assert_eq!(pings.iter().filter(|ping| ping.target == "b").count(), 5);
+}
+
+#[test]
+fn least_recent_guest_is_evicted() {
+    let mut network = Network::with(&[(1, "a")]);
+    for id in 10..=10 + GUESTS_MAX as u64 {
+        let ping = Ping {
+            source: id.to_string(),
+            target: "a".into(),
+            missing: Vec::new(),
+        };
+        network.book("a").handle_ping(id, ReplicaId(id), &ping);
+    }
+    let routes = [2, 10, 11].map(|id| network.route("a", id));
+    assert_eq!(routes, [Some("b"), None, Some("11")]);
+}
