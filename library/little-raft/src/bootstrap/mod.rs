@@ -1,18 +1,23 @@
 //! Bootstrap and joining: how a starting replica determines its cluster.
 //!
 //! A replica that has a log belongs to the cluster that the log names. Any other replica cannot
-//! tell from its own disk whether it is new or has lost its data, so it takes these steps:
+//! tell from its own disk whether it is new or has lost its data, so it takes these steps, which
+//! [`Bootstrap::identify`] combines:
 //!
-//! 1. It queries the peers in its settings and in its member file (`discovery.rs`).
+//! 1. If it may have been a member before, it queries the peers that it knows (`discovery.rs`).
 //! 2. A pure function of the replies decides whether it bootstraps a cluster, joins one, rejoins
 //!    the one that it was a member of, or refuses to start (`decision/`).
 //! 3. To join, it sends a request to any member (`join.rs`). That member checks the token and the
 //!    version, and proposes to add a learner (`serving/joining.rs`). The reply is the cluster id.
 //! 4. It creates a log with that cluster id and a random *directory id*.
 //!
-//! The Raft core does the rest. The leader binds the member to the directory id in its first reply,
-//! sends the log or a snapshot, and promotes the learner once it has caught up. A member that is
-//! bound to an earlier directory has lost its votes, so it is first demoted and re-admitted.
+//! The Raft core does the rest. When the new member first replies, the leader *binds* it, by
+//! recording its directory id in the membership. The leader then sends the log or a snapshot, and
+//! promotes the learner once it has caught up. A member that is bound to an earlier directory no
+//! longer has the record of its votes, so it is first demoted and re-admitted.
+//!
+//! The *cluster id* is a hash of the token and the initial members. Members that have all lost their
+//! data could bootstrap it again, so the first leader also commits a random *instance id*.
 //!
 //! Peers may have been down in step 1, so a running replica repeats the check
 //! ([`Bootstrap::check_cluster`]).
@@ -38,7 +43,7 @@ use crate::client::request::PeerReply;
 use crate::repair::{Healing, MemberFile};
 
 /// How long a sole initial member listens for members that have joined since its first start.
-const LISTEN: Duration = Duration::from_secs(3);
+const LISTEN_TIME: Duration = Duration::from_secs(3);
 /// A bootstrap timeout of 100 years, which never expires in practice.
 const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
@@ -144,7 +149,7 @@ impl Bootstrap {
         config.requests_readmission = self.is_self_healing;
         if self.waits_for_all {
             let is_alone = identity.initial_members.len() == 1;
-            config.bootstrap_wait = if is_alone { LISTEN } else { WAIT_FOREVER };
+            config.bootstrap_wait = if is_alone { LISTEN_TIME } else { WAIT_FOREVER };
         }
         config
     }

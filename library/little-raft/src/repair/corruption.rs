@@ -1,4 +1,4 @@
-//! The kinds of corruption, which determine what a repair gives up.
+//! The kinds of corruption, which determine which data a repair discards.
 
 use std::fmt;
 

@@ -6,16 +6,21 @@
 //!   (`core/src/eligibility/readmission.rs`). The member file next to its data directory shows that
 //!   it is not a new member, so it never bootstraps a cluster without the others
 //!   (`member_file.rs`).
-//! - A member with **a corrupt log** requests that the cluster stop counting on its data. Once that
+//! - A member with **a corrupt log** requests its own demotion to learner. Once that
 //!   is committed, it moves the data aside and starts empty (`quarantine.rs`).
 //! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
 //!   snapshot from any other member, which does not require a majority (`fetch.rs`).
+//! - A member whose state has **diverged**, according to the digests that all replicas report, is
+//!   repaired like one with a corrupt log, provided that a majority runs its version.
 //!
 //! The [`Node`](crate::node::Node) runs these repairs, both at startup and when a running replica
-//! detects corruption. An attempt (`attempt.rs`) tries each member that it can find (`search.rs`),
+//! detects corruption. It first moves a corrupt state aside. If the next start then finds no state
+//! that the log can continue from, it fetches one.
+//!
+//! An attempt (`attempt.rs`) tries each member that it can find (`search.rs`),
 //! and never sleeps: if no member can help, the data stays in place and the driver retries. The
-//! repair is complete when the member has regained its role, and only then is the old data deleted
-//! (`writer.rs`).
+//! repair is complete when the member has regained its role, and the old data is then deleted
+//! (`writer.rs`). Only a disk without room for two copies deletes it earlier.
 //!
 //! `runtime/scrub.rs` scans for corruption once a week. What it finds is repaired in place by the
 //! engine, without a restart.
