@@ -189,7 +189,7 @@ impl Drop for Group {
 impl Member {
     /// Returns the member's status.
     pub fn status(&mut self) -> MemberStatus {
-        let answer = self.ask("status");
+        let answer = self.send_request("status");
         MemberStatus {
             leads: answer["leads"] == true,
             leader: whole(&answer["leader"]),
@@ -202,7 +202,7 @@ impl Member {
     /// Measures writes through this member for `time`, from `clients` concurrent clients with one
     /// write in flight each.
     pub fn write(&mut self, clients: u64, time: Duration) -> WriteStats {
-        let answer = self.ask(&format!("write {clients} {}", time.as_millis()));
+        let answer = self.send_request(&format!("write {clients} {}", time.as_millis()));
         let number = |name: &str| answer[name].as_f64().expect("value should be a number");
         WriteStats {
             rate: number("rate"),
@@ -215,12 +215,12 @@ impl Member {
     /// Starts a background load of `clients` clients, which runs until
     /// [`end_load`](Self::end_load).
     pub fn begin_load(&mut self, clients: u64) {
-        self.ask(&format!("begin {clients}"));
+        self.send_request(&format!("begin {clients}"));
     }
 
     /// Ends the load.
     pub fn end_load(&mut self) {
-        self.ask("end");
+        self.send_request("end");
     }
 
     /// Starts proposing writes repeatedly until a write succeeds. Use [`probed`](Self::probed) to
@@ -259,7 +259,7 @@ impl Member {
         kill_process(pid, signal).expect("failed to signal the process");
     }
 
-    fn ask(&mut self, words: &str) -> Value {
+    fn send_request(&mut self, words: &str) -> Value {
         self.tell(words);
         self.hear()
     }

@@ -22,7 +22,7 @@ struct Options {
     web: WebOptions,
 }
 
-async fn ask(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> Response {
+async fn send_request(listen: Listen, flags: &str, host: &str, origin: Option<&str>) -> Response {
     let options = Options::parse_from(format!("app {flags}").split_whitespace());
     let router = Router::new().route("/", get(|| async {}));
     let router = options.web.guard(
@@ -58,7 +58,7 @@ async fn loopback_accepts_only_allowed_hosts() {
         (ALL, "", "db.test", 200),
         (ALL, "--allow-host db.test", "evil.test", 403),
     ] {
-        let answer = ask(listen, flags, host, None).await;
+        let answer = send_request(listen, flags, host, None).await;
         assert_eq!(answer.status(), status, "{listen:?} {flags} {host}");
     }
 }
@@ -70,7 +70,7 @@ async fn only_allowed_hosts_are_accepted_without_authentication() {
         ("", "10.0.0.1:80", 200),
         ("--allow-host db.test", "db.test:80", 200),
     ] {
-        let answer = ask(ALL_WITHOUT_LOGIN, flags, host, None).await;
+        let answer = send_request(ALL_WITHOUT_LOGIN, flags, host, None).await;
         assert_eq!(answer.status(), status, "{flags} {host}");
     }
 }
@@ -88,7 +88,7 @@ async fn only_allowed_origins_are_accepted() {
         (allow, "db.test", "http://app.test", 403),
         ("--allow-origin *", "db.test", "https://any.test", 200),
     ] {
-        let answer = ask(ALL, flags, host, Some(origin)).await;
+        let answer = send_request(ALL, flags, host, Some(origin)).await;
         assert_eq!(answer.status(), status, "{flags} {host} {origin}");
         let may_read = answer.headers().contains_key("access-control-allow-origin");
         assert_eq!(may_read, status == 200 && !flags.is_empty(), "{origin}");

@@ -30,7 +30,7 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(60);
 static FAILED: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// An encoded response.
-type Answer = Vec<u8>;
+type EncodedResponse = Vec<u8>;
 
 struct Connection {
     service: Arc<Service>,
@@ -104,7 +104,7 @@ impl Connection {
         request::read(&mut self.input, self.service.job_bytes_max).await
     }
 
-    async fn answer_and_record(&mut self, request: Request) -> Answer {
+    async fn answer_and_record(&mut self, request: Request) -> EncodedResponse {
         let (counter, start) = (stats::counter(&request), Instant::now());
         self.service.count(counter);
         let answer = self.answer(request).await;
@@ -117,7 +117,7 @@ impl Connection {
         })
     }
 
-    async fn answer(&mut self, request: Request) -> Result<Answer, Failure> {
+    async fn answer(&mut self, request: Request) -> Result<EncodedResponse, Failure> {
         let client = self.client;
         Ok(match request {
             Request::Put(order, body) => {
@@ -244,26 +244,26 @@ impl Connection {
 
     /// Proposes a command for one job. Responds with `done`, or with `NOT_FOUND` if the job is not
     /// available to this client.
-    async fn execute(&self, command: Command, done: &str) -> Result<Answer, Failure> {
+    async fn execute(&self, command: Command, done: &str) -> Result<EncodedResponse, Failure> {
         let found = self.service.propose(command).await?;
         Ok(found.map_or_else(not_found, |_| line(done)))
     }
 
-    async fn job(&self, word: &'static str, id: u64) -> Result<Option<Answer>, Failure> {
+    async fn job(&self, word: &'static str, id: u64) -> Result<Option<EncodedResponse>, Failure> {
         self.service.read(move |jobs| show(jobs, word, id)).await
     }
 
     async fn peek(
         &self,
         first: impl Fn(&crate::tube::Tube) -> Option<u64> + Send + 'static,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<EncodedResponse, Failure> {
         let name = self.change(|tubes| tubes.used.clone());
         let inspect = move |jobs: &Jobs| show(jobs, "FOUND", first(jobs.tube(&name)?)?);
         Ok(self.service.read(inspect).await?.unwrap_or_else(not_found))
     }
 
     /// Waits for a job from the watched tubes, with an optional timeout in seconds.
-    async fn reserve(&mut self, seconds: Option<u32>) -> Result<Answer, Failure> {
+    async fn reserve(&mut self, seconds: Option<u32>) -> Result<EncodedResponse, Failure> {
         let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
         self.has_reserved = true;
         let tubes: Arc<[String]> = self.change(|tubes| {
@@ -348,15 +348,15 @@ async fn disconnected(input: &mut (impl AsyncBufRead + Unpin)) {
     }
 }
 
-fn line(text: &str) -> Answer {
+fn line(text: &str) -> EncodedResponse {
     format!("{text}\r\n").into_bytes()
 }
 
-fn not_found() -> Answer {
+fn not_found() -> EncodedResponse {
     line("NOT_FOUND")
 }
 
-fn show(jobs: &Jobs, word: &str, id: u64) -> Option<Answer> {
+fn show(jobs: &Jobs, word: &str, id: u64) -> Option<EncodedResponse> {
     let body = &jobs.get(id)?.body;
     let mut answer = line(&format!("{word} {id} {}", body.len()));
     answer.extend_from_slice(body);
@@ -365,7 +365,7 @@ fn show(jobs: &Jobs, word: &str, id: u64) -> Option<Answer> {
 }
 
 /// Encodes a YAML response.
-fn list(text: Option<String>) -> Answer {
+fn list(text: Option<String>) -> EncodedResponse {
     let Some(text) = text else {
         return not_found();
     };

@@ -58,7 +58,7 @@ impl Client {
         }
     }
 
-    pub async fn ask(&self, request: Request<Body>) -> (StatusCode, String) {
+    pub async fn send_request(&self, request: Request<Body>) -> (StatusCode, String) {
         let answer = self.router.clone().oneshot(request).await;
         let (head, body) = answer.expect("router should be infallible").into_parts();
         let body = to_bytes(body, usize::MAX)
@@ -79,7 +79,8 @@ impl Client {
             request = request.header(*name, *value);
         }
         let request = request.body(Body::from(body.to_vec()));
-        self.ask(request.expect("request should be valid")).await
+        self.send_request(request.expect("request should be valid"))
+            .await
     }
 
     pub async fn push(&self, body: &Value) -> (StatusCode, String) {
@@ -90,7 +91,9 @@ impl Client {
 
     pub async fn get(&self, path: &str) -> Value {
         let request = Request::get(format!("/loki/api/v1/{path}")).body(Body::empty());
-        let (status, body) = self.ask(request.expect("request should be valid")).await;
+        let (status, body) = self
+            .send_request(request.expect("request should be valid"))
+            .await;
         assert_eq!(status, StatusCode::OK, "{path}: {body}");
         serde_json::from_str(&body).expect(&body)
     }
@@ -311,7 +314,7 @@ async fn unauthenticated_requests_are_rejected() {
         ("metrics", 401, "authentication required"),
     ] {
         let request = Request::get(format!("/{path}")).body(Body::empty());
-        let answer = client.ask(request.unwrap()).await;
+        let answer = client.send_request(request.unwrap()).await;
         assert!(answer.0 == status && answer.1.contains(text), "{answer:?}");
     }
 }
@@ -323,7 +326,7 @@ async fn metrics_are_exported() {
     assert_eq!(pushed.0, 204);
     assert_eq!(client.push(&json!("invalid")).await.0, 400);
     let request = Request::get("/metrics").body(Body::empty());
-    let (_, text) = client.ask(request.unwrap()).await;
+    let (_, text) = client.send_request(request.unwrap()).await;
     for line in [
         "# TYPE logs_lines gauge",
         "logs_lines 1",
@@ -372,5 +375,5 @@ async fn replica_with_a_stalled_state_machine_is_not_ready() {
     is_stalled.recv().unwrap();
     tokio::time::pause();
     let request = Request::get("/ready").body(Body::empty());
-    assert_eq!(client.ask(request.unwrap()).await.0, 503);
+    assert_eq!(client.send_request(request.unwrap()).await.0, 503);
 }

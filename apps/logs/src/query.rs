@@ -22,7 +22,7 @@ use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
 use crate::tenant::Tenants;
 
-type Answer = Result<Response, HttpError>;
+type HttpResult = Result<Response, HttpError>;
 
 fn success(data: impl Serialize) -> Response {
     #[derive(Serialize)]
@@ -51,7 +51,7 @@ pub async fn query_range(
     headers: HeaderMap,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     let (now, encoding) = (service.time(), Encoding::of(&headers));
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.expr()? {
         Expr::Lines(query) => {
@@ -93,7 +93,7 @@ pub async fn query(
     State(service): State<Arc<Service>>,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     let time = params.time(service.time())?;
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let Expr::Numbers(metric) = params.expr()? else {
@@ -149,7 +149,7 @@ pub async fn format_query(
     State(service): State<Arc<Service>>,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     let inspect = move |_: &Logs, _: IsCanceled<'_>| {
         logql::format(params.text()?)
             .map(success)
@@ -172,7 +172,7 @@ async fn from_labels(
     tenants: Tenants,
     params: Params,
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
-) -> Answer {
+) -> HttpResult {
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let streams = requested_streams(logs, &params, is_canceled)?;
         let labels = streams.iter().map(|stream| &*stream.labels);
@@ -186,7 +186,7 @@ pub async fn labels(
     State(service): State<Arc<Service>>,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     let names = |all: Vec<&Labels>| {
         let names = all.iter().flat_map(|labels| labels.iter());
         json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
@@ -200,7 +200,7 @@ pub async fn values(
     Path(name): Path<String>,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     let values = move |all: Vec<&Labels>| {
         let values = all.iter().filter_map(|labels| labels.get(&name));
         json!(values.collect::<BTreeSet<_>>())
@@ -213,12 +213,16 @@ pub async fn series(
     State(service): State<Arc<Service>>,
     tenants: Tenants,
     params: Params,
-) -> Answer {
+) -> HttpResult {
     from_labels(&service, tenants, params, |all| json!(all)).await
 }
 
 /// Returns the number of streams, lines and bytes.
-pub async fn size(State(service): State<Arc<Service>>, tenants: Tenants, params: Params) -> Answer {
+pub async fn size(
+    State(service): State<Arc<Service>>,
+    tenants: Tenants,
+    params: Params,
+) -> HttpResult {
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let sizes = requested_streams(logs, &params, is_canceled)?;
         let entries: u64 = sizes.iter().map(|size| size.lines).sum();

@@ -23,7 +23,7 @@ impl Client {
     async fn post_as(&self, tenant: &str, path: &str, body: &Value) -> StatusCode {
         let request = Request::post(path).header("content-type", "application/json");
         let request = request.header(HEADER, tenant).body(body.to_string().into());
-        self.ask(request.unwrap()).await.0
+        self.send_request(request.unwrap()).await.0
     }
 
     /// Pushes one line whose text is also its `app` label.
@@ -34,7 +34,9 @@ impl Client {
 
     async fn get_as(&self, tenants: &str, path: &str) -> Value {
         let request = Request::get(format!("/loki/api/v1/{path}")).header(HEADER, tenants);
-        let (status, body) = self.ask(request.body(Body::empty()).unwrap()).await;
+        let (status, body) = self
+            .send_request(request.body(Body::empty()).unwrap())
+            .await;
         assert_eq!(status, 200, "{body}");
         serde_json::from_str(&body).unwrap()
     }
@@ -162,7 +164,7 @@ async fn invalid_pushes_are_rejected() {
 
     let twice = Request::get("/loki/api/v1/labels").header(HEADER, "a");
     let twice = twice.header(HEADER, "b").body(Body::empty());
-    assert_eq!(client.ask(twice.unwrap()).await.0, 400);
+    assert_eq!(client.send_request(twice.unwrap()).await.0, 400);
 
     // The tenant label counts towards the size limit, but does not satisfy the requirement that a
     // stream has at least one label.

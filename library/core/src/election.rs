@@ -47,7 +47,7 @@ impl Raft {
         }
         let reason = match self.common.recent_crash() {
             Some(crash) => Campaign::Crash(crash.leader),
-            None => Campaign::Silence(self.common.leader, self.common.silence()),
+            None => Campaign::Silence(self.common.leader, self.common.since_last_contact()),
         };
         if self.common.leader.is_some() {
             self.become_follower(self.common.term, None);
@@ -351,13 +351,13 @@ impl Common {
     /// the configured election timeout. The effective one would let a distant voter delay the
     /// election of a near candidate.
     fn has_live_leader(&self) -> bool {
-        let is_recent = self.silence() < self.config.timing.election;
+        let is_recent = self.since_last_contact() < self.config.timing.election;
         self.leader
             .is_some_and(|leader| leader == self.config.id || is_recent)
     }
 
     /// Returns the time since the last message from a leader.
-    pub(crate) fn silence(&self) -> Duration {
+    pub(crate) fn since_last_contact(&self) -> Duration {
         Duration::from_nanos(self.now.monotonic.saturating_sub(self.last_contact))
     }
 }

@@ -264,8 +264,8 @@ impl Progress {
     /// Returns whether the follower has replied within the last election timeout. A new leader
     /// initially treats every follower as being in contact.
     pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
-        let silence = common.now.monotonic.saturating_sub(self.last_contact);
-        silence < self.timeout(common)
+        let elapsed = common.now.monotonic.saturating_sub(self.last_contact);
+        elapsed < self.timeout(common)
     }
 
     /// Returns the follower's effective election timeout, in nanoseconds.

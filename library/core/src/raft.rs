@@ -474,7 +474,7 @@ impl Raft {
         // bound this replica's id to this data directory or not bound the id yet.
         self.common.end_bootstrap();
         if stamp > self.common.follower.last_request {
-            let elapsed = nanos(self.common.silence());
+            let elapsed = nanos(self.common.since_last_contact());
             self.common.estimator.adopt(stamp.estimate, elapsed);
         }
         self.common.last_contact = self.common.now.monotonic;

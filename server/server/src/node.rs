@@ -27,7 +27,8 @@ use crate::status::{
     transfer_took_too_long,
 };
 use crate::store::{
-    Answer, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for, txn_cost,
+    CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
+    txn_cost,
 };
 use crate::traces;
 use crate::views::Views;
@@ -84,7 +85,7 @@ impl Node {
     /// # Errors
     ///
     /// Returns an etcd-compatible status if the store rejects the command or the proposal fails.
-    pub async fn propose(&self, command: Kind) -> Result<Answer, Status> {
+    pub async fn propose(&self, command: Kind) -> Result<CommandResponse, Status> {
         self.propose_for(Caller::default(), command).await
     }
 
@@ -93,7 +94,11 @@ impl Node {
     /// # Errors
     ///
     /// Fails like [`propose`](Self::propose), and also if the caller lacks permission.
-    pub async fn propose_for(&self, caller: Caller, command: Kind) -> Result<Answer, Status> {
+    pub async fn propose_for(
+        &self,
+        caller: Caller,
+        command: Kind,
+    ) -> Result<CommandResponse, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
         let patience = if frees_space(&command) {
             ROOM_TIMEOUT

@@ -23,7 +23,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Creates a clock with a random drift of at most `drift_max` parts per million in either
     /// direction.
-    pub(crate) fn draw(drift_max: u64, random: &mut Random) -> Self {
+    pub(crate) fn generate(drift_max: u64, random: &mut Random) -> Self {
         let drift = random.between(0, 2 * drift_max) as i64 - drift_max as i64;
         Self { offset: 0, drift }
     }
@@ -47,7 +47,7 @@ impl Clock {
 }
 
 /// Picks the maximum clock drift for a cluster, in parts per million.
-pub(crate) fn draw_drift(random: &mut Random) -> u64 {
+pub(crate) fn generate_drift(random: &mut Random) -> u64 {
     random.pick(&[0, 0, 1_000, 20_000])
 }
 

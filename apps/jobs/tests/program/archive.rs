@@ -10,7 +10,7 @@ use crate::common::program::Program;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
 
-fn ask(jobs: &Program, request: &str) -> String {
+fn send_request(jobs: &Program, request: &str) -> String {
     eventually(|| {
         let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
         if answer.contains("INTERNAL_ERROR") {
@@ -25,7 +25,7 @@ fn ask(jobs: &Program, request: &str) -> String {
 fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
     let cluster = Archived::new(JOBS, 1);
     let jobs = cluster.start(&[]);
-    ask(&jobs[0], "put 0 0 60 3\r\nold");
+    send_request(&jobs[0], "put 0 0 60 3\r\nold");
     cluster.moment();
     drop(jobs);
     fs::remove_dir_all(cluster.path("1")).unwrap();
@@ -46,25 +46,31 @@ fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
 fn restore_recovers_a_deleted_job_on_three_replicas() {
     let cluster = Archived::new(JOBS, 3);
     let jobs = cluster.start(&[]);
-    assert_eq!(ask(&jobs[0], "put 0 0 60 3\r\nold"), "INSERTED 1\r\n");
+    assert_eq!(
+        send_request(&jobs[0], "put 0 0 60 3\r\nold"),
+        "INSERTED 1\r\n"
+    );
     let before = cluster.moment();
-    assert_eq!(ask(&jobs[1], "delete 1"), "DELETED\r\n");
+    assert_eq!(send_request(&jobs[1], "delete 1"), "DELETED\r\n");
     cluster.moment();
     drop(jobs);
 
     cluster.restore(&before);
     let jobs = cluster.start(&[]);
     for replica in &jobs {
-        assert_eq!(ask(replica, "peek 1"), "FOUND 1 3\r\nold\r\n");
+        assert_eq!(send_request(replica, "peek 1"), "FOUND 1 3\r\nold\r\n");
     }
-    assert_eq!(ask(&jobs[2], "put 0 0 60 3\r\nnew"), "INSERTED 2\r\n");
-    assert!(ask(&jobs[0], "stats").contains("archive-is-writer: "));
+    assert_eq!(
+        send_request(&jobs[2], "put 0 0 60 3\r\nnew"),
+        "INSERTED 2\r\n"
+    );
+    assert!(send_request(&jobs[0], "stats").contains("archive-is-writer: "));
     let later = cluster.moment();
     drop(jobs);
 
     cluster.restore(&later);
     assert_eq!(
-        ask(&cluster.serve(&[])[0], "peek 2"),
+        send_request(&cluster.serve(&[])[0], "peek 2"),
         "FOUND 2 3\r\nnew\r\n"
     );
 }
@@ -76,11 +82,11 @@ fn sigterm_archives_the_last_writes() {
         let mut cluster = Archived::new(JOBS, 1);
         cluster.max_lag = "1h";
         let mut jobs = cluster.serve(&[]).remove(0);
-        ask(&jobs, "put 0 0 60 4\r\nlast");
+        send_request(&jobs, "put 0 0 60 4\r\nlast");
         jobs.terminate();
         fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
         cluster.restore_one(1, &[])?;
-        let found = ask(&cluster.serve(&[])[0], "peek 1");
+        let found = send_request(&cluster.serve(&[])[0], "peek 1");
         found.contains("last").then_some(()).ok_or(found)
     });
 }
@@ -109,7 +115,7 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
 
     fs::remove_dir_all(cluster.path("1")).expect("remove");
     cluster.restore_one(1, &["--read-only"]).expect("restore");
-    let found = ask(&cluster.serve(&[])[0], &format!("peek {last}"));
+    let found = send_request(&cluster.serve(&[])[0], &format!("peek {last}"));
     assert!(found.starts_with("FOUND"), "job {last}: {found}");
 }
 
@@ -145,18 +151,18 @@ fn empty_cluster_is_restored_repeatedly_but_a_wiped_replica_rejoins() {
     let mut jobs = cluster.start(&[]);
     for id in 1..=2 {
         assert_eq!(
-            ask(&jobs[0], "put 0 0 60 1\r\nx"),
+            send_request(&jobs[0], "put 0 0 60 1\r\nx"),
             format!("INSERTED {id}\r\n")
         );
         jobs = cluster.lose_all_disks(jobs);
         for replica in &jobs {
-            assert!(ask(replica, &format!("peek {id}")).starts_with("FOUND"));
+            assert!(send_request(replica, &format!("peek {id}")).starts_with("FOUND"));
         }
     }
     drop(jobs.remove(0));
     fs::remove_dir_all(cluster.path("1")).unwrap();
     let wiped = cluster.serve_one(1, &["--archive-restore-if-empty"]);
-    assert!(ask(&wiped, "peek 2").starts_with("FOUND"));
+    assert!(send_request(&wiped, "peek 2").starts_with("FOUND"));
     assert!(wiped.log().contains("a peer has the data"));
 }
 

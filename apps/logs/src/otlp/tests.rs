@@ -17,7 +17,7 @@ async fn export(client: &Client, kind: &str, encoding: &str, body: &[u8]) -> (St
     let request = Request::post("/otlp/v1/logs").header("content-type", kind);
     let request = request.header("content-encoding", encoding);
     let request = request.body(Body::from(body.to_vec()));
-    client.ask(request.unwrap()).await
+    client.send_request(request.unwrap()).await
 }
 
 fn attribute(key: &str, value: &str) -> Value {

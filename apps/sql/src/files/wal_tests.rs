@@ -10,7 +10,7 @@ use crate::files::view::View;
 use crate::state::catalog::DEFAULT;
 use crate::state::tests::{Replica, small};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, ask, code, pipeline};
+use crate::statements::session_tests::{Database, code, pipeline, send_request};
 
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
 
@@ -38,7 +38,10 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
     let (mut idle, mut unused) = (database.session(), database.session());
     assert_eq!(code(&mut unused, "BEGIN"), None);
     assert_eq!(code(&mut idle, "BEGIN"), None);
-    assert_eq!(ask(&mut idle, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert_eq!(
+        send_request(&mut idle, "SELECT count(*) FROM t"),
+        Ok(vec![0])
+    );
 
     let (mut running, (started, has_started)) = (database.session(), mpsc::channel());
     let running = thread::spawn(move || {
@@ -63,7 +66,7 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
         assert_eq!(code(&mut idle, sql), Some("SQLITE_BUSY"));
     }
     for session in [&mut idle, &mut unused] {
-        assert_eq!(ask(session, "SELECT count(*) FROM t"), Ok(vec![1]));
+        assert_eq!(send_request(session, "SELECT count(*) FROM t"), Ok(vec![1]));
     }
 }
 
@@ -120,7 +123,10 @@ fn wal_shrinks_once_its_readers_are_gone() {
     }
     // Readers are not disturbed below the limit.
     database.service.state().databases.shrink_wals();
-    assert_eq!(ask(&mut reader, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert_eq!(
+        send_request(&mut reader, "SELECT count(*) FROM t"),
+        Ok(vec![0])
+    );
     assert!(wal_bytes(&database) > 8 << 20);
     drop(reader);
     // The background thread may be checkpointing concurrently.

@@ -224,7 +224,7 @@ impl Pending {
         };
         let is_settled = timeout(TIMEOUT, settled).await.is_ok();
         match awaited.found() {
-            ReceiptStatus::Answer(answer) => Some(json(answer)),
+            ReceiptStatus::SharedResponse(answer) => Some(json(answer)),
             ReceiptStatus::Nothing if is_settled => None,
             ReceiptStatus::Nothing | ReceiptStatus::NoAnswer => {
                 Some(Failure::unknown(reason).into_response())

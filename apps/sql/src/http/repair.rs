@@ -35,7 +35,7 @@ type AnyError = Box<dyn Error + Send + Sync>;
 pub fn start(api: &Arc<Api>) {
     tokio::spawn(repair_loop(Arc::clone(api)));
     let (asking, runtime) = (Arc::downgrade(api), Handle::current());
-    let ask = move |recipient| {
+    let send_request = move |recipient| {
         let api = asking.upgrade()?;
         runtime.block_on(async {
             timeout(TIMEOUT, request_inventory(&api, recipient))
@@ -44,8 +44,11 @@ pub fn start(api: &Arc<Api>) {
         })
     };
     // If the recipient does not respond, the snapshot includes all databases.
-    let ask = Box::new(move |recipient| ask(recipient).unwrap_or_default());
-    api.service.local.request_inventory.get_or_init(|| ask);
+    let send_request = Box::new(move |recipient| send_request(recipient).unwrap_or_default());
+    api.service
+        .local
+        .request_inventory
+        .get_or_init(|| send_request);
 }
 
 async fn request_inventory(api: &Api, replica: ReplicaId) -> Option<Inventory> {

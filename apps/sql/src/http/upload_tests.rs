@@ -15,7 +15,7 @@ use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, code, send_request};
 
 /// An open plain SQLite file.
 struct Plain {
@@ -96,7 +96,7 @@ fn backup_with_auto_vacuum_can_be_restored() {
     let deleted = code(&mut database.session(), "DELETE FROM t WHERE rowid > 50");
     assert_eq!(deleted, None);
     database.upload(database.backup());
-    let counted = ask(&mut database.session(), "SELECT count(*) FROM t");
+    let counted = send_request(&mut database.session(), "SELECT count(*) FROM t");
     assert_eq!(counted, Ok(vec![50]));
 }
 
@@ -108,7 +108,7 @@ fn upload_can_change_the_text_encoding() {
         assert_eq!(code(&mut old, "SELECT count(*) FROM t"), None);
         database.upload(Plain::with(&format!("PRAGMA encoding = '{encoding}'; {TABLE}")).bytes());
         let insert = "INSERT INTO t VALUES ('ä') RETURNING unicode(x)";
-        assert_eq!(ask(&mut database.session(), insert), Ok(vec![228]));
+        assert_eq!(send_request(&mut database.session(), insert), Ok(vec![228]));
         assert_eq!(code(&mut old, insert), Some("STREAM_EXPIRED"));
     }
 }

@@ -66,8 +66,15 @@ impl Leader {
 
     /// Returns an unread snapshot at the current index.
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
-        let ask = Box::new(move |_| recipient.clone());
-        assert!(self.0.machine.local.request_inventory.set(ask).is_ok());
+        let send_request = Box::new(move |_| recipient.clone());
+        assert!(
+            self.0
+                .machine
+                .local
+                .request_inventory
+                .set(send_request)
+                .is_ok()
+        );
         (
             self.0.index,
             self.0
@@ -303,7 +310,10 @@ fn receipt_is_recorded_only_if_its_change_applies() {
         let (action, receipts) = (action.clone(), vec![Receipt { call, answer }]);
         replica.apply_command(Command { action, receipts });
     }
-    assert_eq!(calls[0].found(), ReceiptStatus::Answer("done".into()));
+    assert_eq!(
+        calls[0].found(),
+        ReceiptStatus::SharedResponse("done".into())
+    );
     assert_eq!(calls[1].found(), ReceiptStatus::Nothing);
     // A snapshot does not include the receipts of the entries that it replaces.
     send(

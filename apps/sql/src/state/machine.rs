@@ -391,7 +391,12 @@ impl DurableStateMachine for Machine {
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
         let local = Arc::clone(&self.local);
-        let ask = move || local.request_inventory.get().map(|ask| ask(recipient));
-        Ok(self.snapshot_with(Box::new(move || ask().unwrap_or_default())))
+        let send_request = move || {
+            local
+                .request_inventory
+                .get()
+                .map(|send_request| send_request(recipient))
+        };
+        Ok(self.snapshot_with(Box::new(move || send_request().unwrap_or_default())))
     }
 }

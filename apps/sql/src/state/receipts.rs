@@ -29,7 +29,7 @@ pub enum ReceiptStatus {
     /// The request has committed nothing so far.
     Nothing,
     /// The request was committed with this response.
-    Answer(Bytes),
+    SharedResponse(Bytes),
     /// The request may have committed changes, but its response is unavailable.
     NoAnswer,
 }
@@ -60,7 +60,7 @@ impl Receipts {
             if let Some(found) = awaited.get_mut(&receipt.call) {
                 *found = receipt
                     .answer
-                    .map_or(ReceiptStatus::NoAnswer, ReceiptStatus::Answer);
+                    .map_or(ReceiptStatus::NoAnswer, ReceiptStatus::SharedResponse);
             }
         }
     }

@@ -2,13 +2,13 @@
 
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, code, send_request};
 
 fn database_with(script: &str) -> Database {
     let database = Database::new();
     assert_eq!(database.session().execute_all(script), Ok(()));
     let check = "SELECT integrity_check = 'ok' FROM pragma_integrity_check";
-    assert_eq!(ask(&mut database.session(), check), Ok(vec![1]));
+    assert_eq!(send_request(&mut database.session(), check), Ok(vec![1]));
     database
 }
 
@@ -54,7 +54,7 @@ fn new_default_does_not_change_existing_rows() {
          ALTER TABLE t ALTER COLUMN y TO y DEFAULT 2; INSERT INTO t (x) VALUES (0)",
     );
     assert_eq!(
-        ask(&mut database.session(), "SELECT y FROM t"),
+        send_request(&mut database.session(), "SELECT y FROM t"),
         Ok(vec![1, 2])
     );
 }
@@ -91,12 +91,15 @@ fn conversion_does_not_run_foreign_key_actions() {
     );
     let mut client = database.session();
     let alter = "ALTER TABLE p ALTER COLUMN k TO k TEXT UNIQUE";
-    let result = ask(&mut client, alter);
-    assert_eq!(ask(&mut client, "SELECT count(k) FROM c"), Ok(vec![1]));
+    let result = send_request(&mut client, alter);
+    assert_eq!(
+        send_request(&mut client, "SELECT count(k) FROM c"),
+        Ok(vec![1])
+    );
     assert!(result.unwrap_err().message.contains("ON UPDATE"));
     assert_eq!(code(&mut client, "PRAGMA foreign_keys = OFF"), None);
     assert_eq!(code(&mut client, alter), None);
-    assert_eq!(ask(&mut client, "SELECT k FROM c"), Ok(vec![7]));
+    assert_eq!(send_request(&mut client, "SELECT k FROM c"), Ok(vec![7]));
 }
 
 #[test]
@@ -143,7 +146,7 @@ fn rejected_change_has_no_effect() {
         ("sqlite_stat1", "stat TO stat", "internal use"),
     ] {
         let sql = format!("ALTER TABLE {table} ALTER COLUMN {change}");
-        let failure = ask(&mut client, &sql).expect_err(&sql);
+        let failure = send_request(&mut client, &sql).expect_err(&sql);
         assert!(failure.message.contains(reason), "{sql}: {failure}");
     }
     for sql in ["DELETE FROM sqlite_schema", "DELETE FROM f_data"] {

@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 
-use crate::statements::session_tests::{Database, ask};
+use crate::statements::session_tests::{Database, send_request};
 
 #[test]
 fn counters_match_sqlite_after_full_text_writes() {
@@ -25,10 +25,10 @@ fn counters_match_sqlite_after_full_text_writes() {
         "DELETE FROM notes WHERE rowid = 1",
     ] {
         oracle.execute_batch(sql).unwrap();
-        ask(&mut session, sql).unwrap();
+        send_request(&mut session, sql).unwrap();
         for counter in ["SELECT changes()", "SELECT last_insert_rowid()"] {
             let expected = oracle.query_row(counter, [], |row| row.get(0)).unwrap();
-            let actual = ask(&mut session, counter);
+            let actual = send_request(&mut session, counter);
             assert_eq!(actual, Ok(vec![expected]), "{counter} after {sql}");
         }
     }

@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, code, send_request};
 
 impl Database {
     /// Runs a statement with one bound string, and returns its error code.
@@ -110,7 +110,7 @@ fn long_wildcard_pattern_does_not_overflow_the_stack() {
                 part.repeat(count)
             )
         };
-        assert_eq!(ask(&mut client, &sql(2_500)), Ok(vec![1]));
+        assert_eq!(send_request(&mut client, &sql(2_500)), Ok(vec![1]));
         assert_eq!(code(&mut client, &sql(24_000)), Some("SQLITE_UNKNOWN"));
     }
 }
@@ -128,7 +128,7 @@ fn full_text_search_works_in_views_and_triggers() {
         ));
         assert_eq!(made, Ok(()), "{module}");
         database.reimport();
-        assert_eq!(ask(&mut client, "SELECT id FROM v"), Ok(vec![1]));
+        assert_eq!(send_request(&mut client, "SELECT id FROM v"), Ok(vec![1]));
         let dropped = client.execute_all("DROP VIEW v; DROP TRIGGER g; DROP TABLE f");
         assert_eq!(dropped, Ok(()));
     }

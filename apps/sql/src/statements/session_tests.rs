@@ -71,7 +71,8 @@ impl Database {
         };
         // Wait until the replica has elected itself.
         while database.service.catch_up().is_err() {}
-        ask(&mut database.session(), "CREATE TABLE t (x)").expect("table should be created");
+        send_request(&mut database.session(), "CREATE TABLE t (x)")
+            .expect("table should be created");
         database
     }
 
@@ -129,7 +130,8 @@ impl Database {
     }
 
     pub fn rows(&self) -> Vec<i64> {
-        ask(&mut self.session(), "SELECT x FROM t ORDER BY x").expect("query should succeed")
+        send_request(&mut self.session(), "SELECT x FROM t ORDER BY x")
+            .expect("query should succeed")
     }
 
     /// Sends a request and returns the response status and body.
@@ -181,7 +183,7 @@ pub fn pipeline(statements: &[&str]) -> String {
 }
 
 /// Runs a statement and returns its first column.
-pub fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
+pub fn send_request(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
     session.execute(sql, &mut |prepared| {
         let (mut rows, mut found) = (Vec::new(), prepared.statement.raw_query());
         while let Some(row) = found.next()? {
@@ -192,7 +194,7 @@ pub fn ask(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
 }
 
 pub fn code(session: &mut Session, sql: &str) -> Option<&'static str> {
-    ask(session, sql).err().map(|failure| failure.code)
+    send_request(session, sql).err().map(|failure| failure.code)
 }
 
 #[test]
@@ -217,10 +219,16 @@ fn write_after_an_outdated_read_is_rejected() {
     let database = Database::new();
     let mut client = database.session();
     assert_eq!(code(&mut client, "BEGIN"), None);
-    assert_eq!(ask(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert_eq!(
+        send_request(&mut client, "SELECT count(*) FROM t"),
+        Ok(vec![0])
+    );
     let inserted = code(&mut database.session(), "INSERT INTO t VALUES (1)");
     assert_eq!(inserted, None);
-    assert_eq!(ask(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert_eq!(
+        send_request(&mut client, "SELECT count(*) FROM t"),
+        Ok(vec![0])
+    );
     let late = code(&mut client, "INSERT INTO t SELECT 10 + count(*) FROM t");
     assert_eq!(late, Some("SQLITE_BUSY"));
     assert_eq!(code(&mut client, "ROLLBACK"), None);
@@ -254,7 +262,7 @@ fn deferred_foreign_keys_are_checked_at_commit() {
     ] {
         assert_eq!(code(&mut client, sql), None, "{sql}");
     }
-    assert_eq!(ask(&mut client, "SELECT t FROM r"), Ok(vec![1]));
+    assert_eq!(send_request(&mut client, "SELECT t FROM r"), Ok(vec![1]));
 }
 
 #[test]
@@ -273,7 +281,10 @@ fn autocommit_statement_is_atomic() {
 fn stale_read_request_cannot_write() {
     let database = Database::new();
     let mut client = database.session_with(Freshness::Stale);
-    assert_eq!(ask(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
+    assert_eq!(
+        send_request(&mut client, "SELECT count(*) FROM t"),
+        Ok(vec![0])
+    );
     let written = code(&mut client, "INSERT INTO t VALUES (1)");
     assert_eq!(written, Some("SQLITE_READONLY"));
     assert!(database.rows().is_empty());
@@ -340,7 +351,7 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     let (answers, answered) = mpsc::channel();
     thread::scope(|scope| {
         let sql = "SELECT x FROM n";
-        scope.spawn(|| answers.send(ask(&mut reader, sql).map(drop)));
+        scope.spawn(|| answers.send(send_request(&mut reader, sql).map(drop)));
         scope.spawn(|| answers.send(describer.describe(sql, |_| ())));
         scope.spawn(|| {
             let code = database.call(&[sql])[0]["code"].clone();
@@ -380,11 +391,14 @@ fn failed_statement_keeps_the_same_rows_as_sqlite() {
         "COMMIT",
     ] {
         let theirs = plain.execute_batch(sql).map_err(Failure::from);
-        assert_eq!(ask(&mut client, sql).map(drop), theirs, "{sql}");
+        assert_eq!(send_request(&mut client, sql).map(drop), theirs, "{sql}");
         assert_eq!(client.is_autocommit(), plain.is_autocommit(), "{sql}");
     }
     let all = "SELECT x FROM u UNION ALL SELECT x FROM s ORDER BY x";
-    assert_eq!(ask(&mut database.session(), all), Ok(vec![1, 2, 8]));
+    assert_eq!(
+        send_request(&mut database.session(), all),
+        Ok(vec![1, 2, 8])
+    );
 }
 
 #[test]
@@ -479,8 +493,8 @@ fn runtime_corruption_is_reported_as_database_damaged() {
 fn idle_transaction_does_not_survive_its_state_machine() {
     let (database, streams) = (Database::new(), Streams::new(10));
     let mut session = database.session();
-    ask(&mut session, "BEGIN").unwrap();
-    ask(&mut session, "SELECT x FROM t").unwrap();
+    send_request(&mut session, "BEGIN").unwrap();
+    send_request(&mut session, "SELECT x FROM t").unwrap();
     let baton = streams.put(session).unwrap();
     database.service.replica.stop().wait().unwrap();
     let resumed = streams.take(&baton, database.default().id);

@@ -49,7 +49,7 @@ pub struct SharedTransaction<'a> {
 
 /// The result of a request that stayed in the shared transaction. The result is valid only once
 /// that transaction commits.
-pub struct Answer {
+pub struct SharedResponse {
     /// The response body.
     pub body: Bytes,
     /// Whether the request has left changes in the shared transaction.
@@ -74,7 +74,7 @@ struct GroupMember<'a> {
 impl SharedTransaction<'_> {
     /// Runs a request. SQLite may roll back the whole shared transaction, which leaves the
     /// connection in autocommit mode.
-    pub fn run(self, call: &Call) -> Result<Answer, Exit> {
+    pub fn run(self, call: &Call) -> Result<SharedResponse, Exit> {
         // An interrupt rolls back every request in the shared transaction, so a client disconnect
         // interrupts a request only if that request runs alone.
         let (caller, time) = if self.is_alone {
@@ -96,7 +96,7 @@ impl SharedTransaction<'_> {
         set_last_insert_rowid(self.connection, 0);
         let results = call.requests.dispatch(&mut guest);
         guest.finish()?;
-        Ok(Answer {
+        Ok(SharedResponse {
             body: results.into_bytes(None),
             has_written: guest.has_committed,
         })

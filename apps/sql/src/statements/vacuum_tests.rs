@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::files::pages::PAGE_BYTES;
 use crate::statements::hrana::Statements;
 use crate::statements::session::Freshness;
-use crate::statements::session_tests::{Database, ask, code};
+use crate::statements::session_tests::{Database, code, send_request};
 use crate::statements::vacuum;
 
 const FILL: &str = "INSERT INTO t SELECT randomblob(3000) FROM generate_series(1, 100)";
@@ -22,7 +22,10 @@ fn vacuum_shrinks_the_file_and_keeps_row_ids() {
         assert_eq!(client.execute_all(&script), Ok(()));
         assert_eq!(database.call(&["VACUUM"])[0].get("code"), None);
         assert_eq!(database.file_bytes(), 2 * PAGE_BYTES as u64);
-        assert_eq!(ask(&mut client, "SELECT rowid FROM t"), Ok(vec![70]));
+        assert_eq!(
+            send_request(&mut client, "SELECT rowid FROM t"),
+            Ok(vec![70])
+        );
         database.file().verify().unwrap();
     }
 }
@@ -40,11 +43,11 @@ fn reader_keeps_its_snapshot_during_vacuum() {
         None
     );
     assert_eq!(
-        ask(&mut reader, "SELECT count(DISTINCT x) FROM t"),
+        send_request(&mut reader, "SELECT count(DISTINCT x) FROM t"),
         Ok(vec![100])
     );
     assert_eq!(code(&mut reader, "COMMIT"), None);
-    assert_eq!(ask(&mut reader, "PRAGMA page_count"), Ok(vec![2]));
+    assert_eq!(send_request(&mut reader, "PRAGMA page_count"), Ok(vec![2]));
 }
 
 #[test]

@@ -25,7 +25,7 @@ use crate::statements::call::Call;
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::Client;
 use crate::statements::pool::Role;
-use crate::statements::shared::{Answer, Exit, SharedTransaction};
+use crate::statements::shared::{Exit, SharedResponse, SharedTransaction};
 
 /// The time after which no more requests are added to a shared transaction.
 const JOINING: Duration = Duration::from_millis(20);
@@ -133,7 +133,7 @@ struct Writer {
 /// The calls of one transaction.
 #[derive(Default)]
 struct Group {
-    stayed: Vec<(QueuedCall, Answer)>,
+    stayed: Vec<(QueuedCall, SharedResponse)>,
     left: Vec<(QueuedCall, Exit)>,
 }
 
@@ -185,7 +185,7 @@ impl Writer {
         Ok(())
     }
 
-    fn end(&self, file: &OpenFile, ending: LocalOutcome, calls: Vec<(QueuedCall, Answer)>) {
+    fn end(&self, file: &OpenFile, ending: LocalOutcome, calls: Vec<(QueuedCall, SharedResponse)>) {
         match ending {
             LocalOutcome::Written(base, pages) => {
                 let outcome = self.commit(file, base, pages, &calls);
@@ -258,7 +258,7 @@ impl Writer {
         file: &OpenFile,
         base: u64,
         pages: Vec<Page>,
-        calls: &[(QueuedCall, Answer)],
+        calls: &[(QueuedCall, SharedResponse)],
     ) -> Result<(), Failure> {
         let Some((first, _)) = calls.first() else {
             return Ok(());
@@ -279,10 +279,11 @@ impl Writer {
         }
     }
 
-    fn answer(&self, calls: Vec<(QueuedCall, Answer)>, outcome: &Result<(), Failure>) {
+    fn answer(&self, calls: Vec<(QueuedCall, SharedResponse)>, outcome: &Result<(), Failure>) {
         let is_overtaken = *outcome == Err(Failure::outdated());
-        let may_repeat =
-            |entry: &(QueuedCall, Answer)| is_overtaken && entry.0.conflicts < CONFLICTS_MAX;
+        let may_repeat = |entry: &(QueuedCall, SharedResponse)| {
+            is_overtaken && entry.0.conflicts < CONFLICTS_MAX
+        };
         let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
         self.run_again(again, |call| call.conflicts += 1);
         for (call, answer) in ended {
@@ -290,7 +291,7 @@ impl Writer {
         }
     }
 
-    fn run_again(&self, calls: Vec<(QueuedCall, Answer)>, change: fn(&mut QueuedCall)) {
+    fn run_again(&self, calls: Vec<(QueuedCall, SharedResponse)>, change: fn(&mut QueuedCall)) {
         let mut calls = Vec::from_iter(calls.into_iter().map(|(call, _)| call));
         calls.iter_mut().for_each(change);
         self.database.traffic.writes.put_back(calls.into_iter());
@@ -309,9 +310,9 @@ impl Writer {
 
 /// Returns the receipts for the forwarded requests. A request that wrote nothing needs no receipt,
 /// because it is safe to retry.
-fn receipts(calls: &[(QueuedCall, Answer)]) -> Vec<Receipt> {
+fn receipts(calls: &[(QueuedCall, SharedResponse)]) -> Vec<Receipt> {
     let mut room = ANSWERS_BYTES_MAX;
-    let receipt = |(waiting, answer): &(QueuedCall, Answer)| {
+    let receipt = |(waiting, answer): &(QueuedCall, SharedResponse)| {
         let rest = room.checked_sub(answer.body.len());
         room = rest.unwrap_or(room);
         waiting

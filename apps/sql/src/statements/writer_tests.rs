@@ -7,7 +7,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use crate::statements::ClientQueues;
-use crate::statements::session_tests::{Database, ask};
+use crate::statements::session_tests::{Database, send_request};
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
@@ -40,7 +40,7 @@ impl Database {
     }
 
     fn numbers(&self, sql: &str) -> Vec<i64> {
-        ask(&mut self.session(), sql).expect(sql)
+        send_request(&mut self.session(), sql).expect(sql)
     }
 }
 
@@ -216,7 +216,7 @@ fn statement_cache_is_invalidated_by_schema_changes() {
         "ALTER TABLE t ADD COLUMN y",
         "CREATE TRIGGER g BEFORE INSERT ON t BEGIN UPDATE t SET y = changes() WHERE rowid = 1; END",
     ] {
-        ask(&mut other, sql).expect(sql);
+        send_request(&mut other, sql).expect(sql);
     }
     database.together(&[insert, insert]);
     let results = database.call(&["SELECT * FROM t LIMIT 1"]);

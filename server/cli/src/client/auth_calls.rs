@@ -7,7 +7,7 @@ use little_raft_api::etcdserverpb::{
     AuthUserGrantRoleRequest,
 };
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::{ClientError, Endpoints, Kind, Printer};
 
 /// The subcommands of `auth`.
@@ -33,12 +33,12 @@ pub async fn auth(
         }
         AuthCommand::Disable => {
             let request = AuthDisableRequest {};
-            ask!(endpoints, Kind::Write, AuthClient.auth_disable(request))?;
+            send_request!(endpoints, Kind::Write, AuthClient.auth_disable(request))?;
             printer.say("Authentication Disabled")
         }
         AuthCommand::Status => {
             let request = AuthStatusRequest {};
-            let status = ask!(endpoints, Kind::Read, AuthClient.auth_status(request))?;
+            let status = send_request!(endpoints, Kind::Read, AuthClient.auth_status(request))?;
             printer.auth_status(&status)
         }
     }
@@ -48,7 +48,7 @@ pub async fn auth(
 async fn enable(endpoints: &Endpoints) -> Result<(), ClientError> {
     let enable = async || {
         let request = AuthEnableRequest {};
-        ask!(endpoints, Kind::Write, AuthClient.auth_enable(request))
+        send_request!(endpoints, Kind::Write, AuthClient.auth_enable(request))
     };
     match enable().await {
         Err(error) if is(&error, "etcdserver: root user does not have root role") => {}
@@ -56,12 +56,12 @@ async fn enable(endpoints: &Endpoints) -> Result<(), ClientError> {
     }
     let (user, role) = ("root".to_owned(), "root".to_owned());
     let request = AuthRoleAddRequest { name: role.clone() };
-    match ask!(endpoints, Kind::Write, AuthClient.role_add(request)) {
+    match send_request!(endpoints, Kind::Write, AuthClient.role_add(request)) {
         Err(error) if is(&error, "etcdserver: role name already exists") => {}
         added => drop(added?),
     }
     let request = AuthUserGrantRoleRequest { user, role };
-    ask!(endpoints, Kind::Write, AuthClient.user_grant_role(request))?;
+    send_request!(endpoints, Kind::Write, AuthClient.user_grant_role(request))?;
     enable().await.map(drop)
 }
 

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Sends a request to each endpoint in turn until one responds.
-macro_rules! ask {
+macro_rules! send_request {
     ($endpoints:expr, $kind:expr, $client:ident.$method:ident($request:expr)) => {{
         let request = $request;
         let call = |channel: $crate::client::credentials::Connected| {
@@ -25,7 +25,7 @@ macro_rules! ask {
         $endpoints.first($kind, call).await
     }};
 }
-pub(super) use ask;
+pub(super) use send_request;
 
 pub async fn put(
     endpoints: &Endpoints,

@@ -11,7 +11,7 @@ use little_raft_api::etcdserverpb::RangeResponse;
 use little_raft_api::etcdserverpb::kv_client::KvClient;
 use tonic::{Request, Response};
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::credentials::Connected;
 use super::endpoints::{PAUSE, is_lost, until_answered};
 use super::session::{Session, Signals};
@@ -67,7 +67,7 @@ async fn lead(
     let without_timeout = endpoints.without_timeout();
     // Retrying with the same lease keeps the client's position in the queue.
     let wait = async || {
-        ask!(
+        send_request!(
             without_timeout,
             Kind::Read,
             ElectionClient.campaign(request.clone())
@@ -78,7 +78,7 @@ async fn lead(
         key: elected.leader.unwrap_or_default().key,
         ..RangeRequest::default()
     };
-    printer.get(&ask!(endpoints, Kind::Read, KvClient.range(own))?)?;
+    printer.get(&send_request!(endpoints, Kind::Read, KvClient.range(own))?)?;
     session.hold().await
 }
 

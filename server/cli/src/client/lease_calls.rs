@@ -6,7 +6,7 @@ use little_raft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::renewal::Renewal;
 use super::{ClientError, Endpoints, Kind, Printer};
 
@@ -60,18 +60,18 @@ pub async fn lease(
     match command {
         LeaseCommand::Grant { ttl } => {
             let request = LeaseGrantRequest { ttl, id: 0 };
-            let granted = ask!(endpoints, Kind::Write, LeaseClient.lease_grant(request))?;
+            let granted = send_request!(endpoints, Kind::Write, LeaseClient.lease_grant(request))?;
             printer.lease_granted(&granted)
         }
         LeaseCommand::Revoke { id } => {
             let request = LeaseRevokeRequest { id };
-            let revoked = ask!(endpoints, Kind::Write, LeaseClient.lease_revoke(request));
+            let revoked = send_request!(endpoints, Kind::Write, LeaseClient.lease_revoke(request));
             let revoked = revoked.map_err(|error| error.about(format!("{id:016x}")))?;
             printer.done(format!("lease {id:016x} revoked"), &revoked.header)
         }
         LeaseCommand::TimeToLive { id, keys } => {
             let request = LeaseTimeToLiveRequest { id, keys };
-            let left = ask!(
+            let left = send_request!(
                 endpoints,
                 Kind::Read,
                 LeaseClient.lease_time_to_live(request)
@@ -80,7 +80,7 @@ pub async fn lease(
         }
         LeaseCommand::List => {
             let request = LeaseLeasesRequest {};
-            printer.leases(&ask!(
+            printer.leases(&send_request!(
                 endpoints,
                 Kind::Read,
                 LeaseClient.lease_leases(request)

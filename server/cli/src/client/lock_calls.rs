@@ -13,7 +13,7 @@ use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::signal::unix::SignalKind;
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::endpoints::until_answered;
 use super::session::{Interruption, Session};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
@@ -56,7 +56,7 @@ async fn hold(
     let without_timeout = endpoints.without_timeout();
     // Retrying with the same lease keeps the client's position in the queue.
     let wait = async || {
-        ask!(
+        send_request!(
             without_timeout,
             Kind::Read,
             LockClient.lock(request.clone())
@@ -70,7 +70,7 @@ async fn hold(
         key: lock.key,
         ..RangeRequest::default()
     };
-    printer.get(&ask!(endpoints, Kind::Read, KvClient.range(own))?)?;
+    printer.get(&send_request!(endpoints, Kind::Read, KvClient.range(own))?)?;
     session.hold().await
 }
 

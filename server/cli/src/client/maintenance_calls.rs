@@ -11,7 +11,7 @@ use little_raft_api::etcdserverpb::{
 };
 use tonic::Response;
 
-use super::calls::{self, ask, split};
+use super::calls::{self, send_request, split};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 use crate::progress;
 
@@ -141,7 +141,7 @@ pub async fn compact(
     let CompactionArgs { revision, physical } = args;
     let request = CompactionRequest { revision, physical };
     let sign = progress::busy("compacting");
-    ask!(endpoints, Kind::Write, KvClient.compact(request))?;
+    send_request!(endpoints, Kind::Write, KvClient.compact(request))?;
     drop(sign);
     printer.compacted(revision)
 }

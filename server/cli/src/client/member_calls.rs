@@ -8,7 +8,7 @@ use little_raft_api::group::timing_client::TimingClient;
 use little_raft_api::group::witnesses_client::WitnessesClient;
 use tonic::Response;
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::member_args::{AddArgs, MemberCommand, TimingCommand};
 use super::{ClientError, Endpoints, Kind, Printer, StatusRequest};
 
@@ -32,12 +32,13 @@ async fn change(
         MemberCommand::List => list(endpoints, printer).await,
         MemberCommand::Remove(args) => {
             let request = args.remove()?;
-            let answer = ask!(endpoints, Kind::Write, ClusterClient.member_remove(request))?;
+            let answer =
+                send_request!(endpoints, Kind::Write, ClusterClient.member_remove(request))?;
             printer.member_changed(args.id()?, "removed from", &answer.header, &answer.members)
         }
         MemberCommand::Promote(args) => {
             let request = args.promote()?;
-            let answer = ask!(
+            let answer = send_request!(
                 endpoints,
                 Kind::Write,
                 ClusterClient.member_promote(request)
@@ -47,7 +48,8 @@ async fn change(
         MemberCommand::Update(args) => {
             let request = args.request()?;
             let id = request.id;
-            let answer = ask!(endpoints, Kind::Write, ClusterClient.member_update(request))?;
+            let answer =
+                send_request!(endpoints, Kind::Write, ClusterClient.member_update(request))?;
             printer.member_changed(id, "updated in", &answer.header, &answer.members)
         }
     }
@@ -59,13 +61,13 @@ async fn add(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let answer = if args.witness {
-        ask!(
+        send_request!(
             endpoints,
             Kind::Write,
             WitnessesClient.add(args.witness_request())
         )?
     } else {
-        ask!(
+        send_request!(
             endpoints,
             Kind::Write,
             ClusterClient.member_add(args.request())
@@ -76,7 +78,7 @@ async fn add(
 
 pub async fn list(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
     let request = MemberListRequest { linearizable: true };
-    let answer = ask!(endpoints, Kind::Read, ClusterClient.member_list(request))?;
+    let answer = send_request!(endpoints, Kind::Read, ClusterClient.member_list(request))?;
     printer.members(&answer)
 }
 
@@ -88,7 +90,7 @@ pub async fn move_leader(
     let (endpoint, leader) = leader(endpoints).await?;
     let to = request.target_id;
     let at_leader = endpoints.only(&endpoint);
-    let moved = ask!(
+    let moved = send_request!(
         at_leader,
         Kind::Write,
         MaintenanceClient.move_leader(request)
@@ -126,8 +128,12 @@ pub async fn timing(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let answer = match command {
-        TimingCommand::Get => ask!(endpoints, Kind::Read, TimingClient.get(GetTimingRequest {}))?,
-        TimingCommand::Set(args) => ask!(endpoints, Kind::Write, TimingClient.set(args.request()))?,
+        TimingCommand::Get => {
+            send_request!(endpoints, Kind::Read, TimingClient.get(GetTimingRequest {}))?
+        }
+        TimingCommand::Set(args) => {
+            send_request!(endpoints, Kind::Write, TimingClient.set(args.request()))?
+        }
     };
     printer.timing(&answer)
 }

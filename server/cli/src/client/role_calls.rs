@@ -12,7 +12,7 @@ use little_raft_api::etcdserverpb::{
 };
 
 use super::args::range;
-use super::calls::ask;
+use super::calls::send_request;
 use super::print::span;
 use super::{ClientError, Endpoints, Kind, Printer};
 
@@ -103,12 +103,12 @@ pub async fn role(
     let (role, done, header) = match command {
         RoleCommand::List => {
             let request = AuthRoleListRequest {};
-            let roles = ask!(endpoints, Kind::Read, AuthClient.role_list(request))?;
+            let roles = send_request!(endpoints, Kind::Read, AuthClient.role_list(request))?;
             return printer.roles(&roles);
         }
         RoleCommand::Get { role } => {
             let request = AuthRoleGetRequest { role: role.clone() };
-            let found = ask!(endpoints, Kind::Read, AuthClient.role_get(request));
+            let found = send_request!(endpoints, Kind::Read, AuthClient.role_get(request));
             return match found {
                 Ok(answer) => printer.role(&role, &answer),
                 Err(error) => Err(error.about(role)),
@@ -116,7 +116,7 @@ pub async fn role(
         }
         RoleCommand::Add { role } => {
             let request = AuthRoleAddRequest { name: role.clone() };
-            let added = ask!(endpoints, Kind::Write, AuthClient.role_add(request));
+            let added = send_request!(endpoints, Kind::Write, AuthClient.role_add(request));
             let done = format!("Role {role} created");
             (
                 role,
@@ -126,7 +126,7 @@ pub async fn role(
         }
         RoleCommand::Delete { role } => {
             let request = AuthRoleDeleteRequest { role: role.clone() };
-            let deleted = ask!(endpoints, Kind::Write, AuthClient.role_delete(request));
+            let deleted = send_request!(endpoints, Kind::Write, AuthClient.role_delete(request));
             let done = format!("Role {role} deleted");
             (
                 role,
@@ -153,7 +153,7 @@ pub async fn role(
                     range_end,
                 }),
             };
-            let granted = ask!(
+            let granted = send_request!(
                 endpoints,
                 Kind::Write,
                 AuthClient.role_grant_permission(request)
@@ -179,7 +179,7 @@ pub async fn role(
                 key,
                 range_end,
             };
-            let revoked = ask!(
+            let revoked = send_request!(
                 endpoints,
                 Kind::Write,
                 AuthClient.role_revoke_permission(request)

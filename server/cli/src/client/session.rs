@@ -9,7 +9,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::renewal::Renewal;
 use super::{ClientError, Endpoints, Kind};
 
@@ -55,7 +55,7 @@ impl Session {
         let signals = Signals::catch()?;
         let asked = Instant::now();
         let request = LeaseGrantRequest { ttl, id: 0 };
-        let lease = ask!(endpoints, Kind::Write, LeaseClient.lease_grant(request))?;
+        let lease = send_request!(endpoints, Kind::Write, LeaseClient.lease_grant(request))?;
         let renewal = Renewal::granted(endpoints, lease.id, asked, lease.ttl);
         Ok(Self {
             endpoints: endpoints.clone(),
@@ -97,7 +97,7 @@ impl Session {
     /// Revokes the lease, which deletes its key.
     pub async fn end(self) -> Result<(), ClientError> {
         let request = LeaseRevokeRequest { id: self.lease };
-        match ask!(
+        match send_request!(
             self.endpoints,
             Kind::Read,
             LeaseClient.lease_revoke(request)

@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::{
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
 
-use super::calls::ask;
+use super::calls::send_request;
 use super::{ClientError, Endpoints, Kind, Printer, terminal};
 
 /// The subcommands of `user`.
@@ -129,7 +129,7 @@ pub async fn user(
     let (name, done, header) = match command {
         UserCommand::List => {
             let request = AuthUserListRequest {};
-            let users = ask!(endpoints, Kind::Read, AuthClient.user_list(request))?;
+            let users = send_request!(endpoints, Kind::Read, AuthClient.user_list(request))?;
             return printer.users(&users);
         }
         UserCommand::Get { name, detail } => {
@@ -139,7 +139,7 @@ pub async fn user(
         UserCommand::Add(args) => {
             let request = args.request()?;
             let name = request.name.clone();
-            let added = ask!(endpoints, Kind::Write, AuthClient.user_add(request));
+            let added = send_request!(endpoints, Kind::Write, AuthClient.user_add(request));
             (
                 name.clone(),
                 format!("User {name} created"),
@@ -148,7 +148,7 @@ pub async fn user(
         }
         UserCommand::Delete { name } => {
             let request = AuthUserDeleteRequest { name: name.clone() };
-            let deleted = ask!(endpoints, Kind::Write, AuthClient.user_delete(request));
+            let deleted = send_request!(endpoints, Kind::Write, AuthClient.user_delete(request));
             let done = format!("User {name} deleted");
             (name, done, deleted.map(|response| response.header))
         }
@@ -158,7 +158,7 @@ pub async fn user(
                 password: source.read(&name)?,
                 ..AuthUserChangePasswordRequest::default()
             };
-            let changed = ask!(
+            let changed = send_request!(
                 endpoints,
                 Kind::Write,
                 AuthClient.user_change_password(request)
@@ -173,14 +173,16 @@ pub async fn user(
             let done = format!("Role {role} is granted to user {name}");
             let both = format!("{name} {role}");
             let request = AuthUserGrantRoleRequest { user: name, role };
-            let granted = ask!(endpoints, Kind::Write, AuthClient.user_grant_role(request));
+            let granted =
+                send_request!(endpoints, Kind::Write, AuthClient.user_grant_role(request));
             (both, done, granted.map(|response| response.header))
         }
         UserCommand::RevokeRole { name, role } => {
             let done = format!("Role {role} is revoked from user {name}");
             let both = format!("{name} {role}");
             let request = AuthUserRevokeRoleRequest { name, role };
-            let revoked = ask!(endpoints, Kind::Write, AuthClient.user_revoke_role(request));
+            let revoked =
+                send_request!(endpoints, Kind::Write, AuthClient.user_revoke_role(request));
             (both, done, revoked.map(|response| response.header))
         }
     };
@@ -194,14 +196,14 @@ async fn get(
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
     let request = AuthUserGetRequest { name: name.into() };
-    let user = ask!(endpoints, Kind::Read, AuthClient.user_get(request))?;
+    let user = send_request!(endpoints, Kind::Read, AuthClient.user_get(request))?;
     if !detail {
         return printer.user(name, &user);
     }
     printer.say(&format!("User: {name}"))?;
     for role in user.roles {
         let request = AuthRoleGetRequest { role: role.clone() };
-        let answer = ask!(endpoints, Kind::Read, AuthClient.role_get(request))?;
+        let answer = send_request!(endpoints, Kind::Read, AuthClient.role_get(request))?;
         printer.say("")?;
         printer.role(&role, &answer)?;
     }

@@ -6,7 +6,7 @@ use little_raft_api::etcdserverpb::Member;
 use little_raft_dashboard::frame::Text;
 use tonic::Status;
 
-use super::replicas::{COUNT, SEATS, State};
+use super::replicas::{COUNT, SLOTS, State};
 use super::watch::DemoState;
 
 /// The timeout for listing the members.
@@ -34,11 +34,11 @@ pub type ActionResult = Result<Text, Text>;
 
 impl DemoState {
     /// Performs an action on a replica.
-    pub fn act(&self, deed: Action, which: usize) -> ActionResult {
+    pub fn act(&self, action: Action, which: usize) -> ActionResult {
         let mut replicas = self.replicas();
         let (state, number) = (replicas.state(which), which + 1);
         let runs = state == State::Running;
-        match deed {
+        match action {
             Action::Kill if replicas.pid(which).is_some() => {
                 replicas.kill(which);
                 localized(
@@ -103,22 +103,22 @@ impl DemoState {
         let mut replicas = self.replicas();
         // A killed replica is still a member, so its slot and its data must not be reused for the
         // new replica.
-        let is_free = |seat: &usize| {
-            let url = format!("http://{}", replicas.peer_address(*seat));
+        let is_free = |slot: &usize| {
+            let url = format!("http://{}", replicas.peer_address(*slot));
             let is_member = members
                 .iter()
                 .any(|member| member.peer_ur_ls.contains(&url));
-            !is_member && replicas.pid(*seat).is_none()
+            !is_member && replicas.pid(*slot).is_none()
         };
-        let Some(seat) = (COUNT..SEATS).find(is_free) else {
+        let Some(slot) = (COUNT..SLOTS).find(is_free) else {
             return rejected(
-                format!("The demo supports at most {SEATS} replicas."),
-                format!("最多 {SEATS} 个副本。"),
+                format!("The demo supports at most {SLOTS} replicas."),
+                format!("最多 {SLOTS} 个副本。"),
             );
         };
-        let number = seat + 1;
-        let started = replicas.prepare_join(seat, asked);
-        match started.and_then(|()| replicas.start(seat)) {
+        let number = slot + 1;
+        let started = replicas.prepare_join(slot, asked);
+        match started.and_then(|()| replicas.start(slot)) {
             Ok(()) => localized(
                 format!(
                     "Replica {number} is starting with an empty disk. It becomes a voter once it \

@@ -168,8 +168,8 @@ async fn stay(stage: &DemoState, keys: &mut Keys, is_quiet: bool) {
     loop {
         match keys.next_command().await {
             KeyCommand::Quit => return,
-            KeyCommand::Act(deed, which) => {
-                let (Ok(text) | Err(text)) = stage.act(deed, which);
+            KeyCommand::Act(action, which) => {
+                let (Ok(text) | Err(text)) = stage.act(action, which);
                 stage.screen.say(&text.en);
             }
         }

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 /// The number of initial members. This is the smallest cluster that tolerates one failure.
 pub const COUNT: usize = 3;
 /// The maximum number of replicas, including those that join later.
-pub const SEATS: usize = 10;
+pub const SLOTS: usize = 10;
 
 /// A set of replicas, each running as a child process with its own data directory. The processes
 /// are killed when this value is dropped.
@@ -26,12 +26,12 @@ pub struct Replicas {
     program: PathBuf,
     dir: PathBuf,
     flags: Vec<String>,
-    ports: [Ports; SEATS],
-    children: [Slot; SEATS],
+    ports: [Ports; SLOTS],
+    children: [Slot; SLOTS],
     /// Whether each replica is expected to exit because it is being removed.
-    leaving: [bool; SEATS],
+    leaving: [bool; SLOTS],
     /// Whether each replica is partitioned from the others.
-    cut_off: [bool; SEATS],
+    cut_off: [bool; SLOTS],
 }
 
 /// The state of a replica's process.
@@ -78,8 +78,8 @@ impl Replicas {
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             ports: remembered_ports(&dir.join("ports"))?,
             children: std::array::from_fn(|_| Slot::Down),
-            leaving: [false; SEATS],
-            cut_off: [false; SEATS],
+            leaving: [false; SLOTS],
+            cut_off: [false; SLOTS],
         })
     }
 
@@ -120,7 +120,7 @@ impl Replicas {
 
     /// Kills all replicas at once.
     pub fn kill_all(&mut self) {
-        self.kill_each(&std::array::from_fn::<_, SEATS, _>(|which| which));
+        self.kill_each(&std::array::from_fn::<_, SLOTS, _>(|which| which));
     }
 
     fn kill_each(&mut self, which: &[usize]) {
@@ -331,7 +331,7 @@ fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-fn remembered_ports(path: &Path) -> io::Result<[Ports; SEATS]> {
+fn remembered_ports(path: &Path) -> io::Result<[Ports; SLOTS]> {
     match fs::read_to_string(path) {
         Ok(text) => parse_ports(&text).ok_or_else(|| {
             let text = format!("{} is not a valid ports file", path.display());
@@ -350,7 +350,7 @@ fn remembered_ports(path: &Path) -> io::Result<[Ports; SEATS]> {
     }
 }
 
-fn parse_ports(text: &str) -> Option<[Ports; SEATS]> {
+fn parse_ports(text: &str) -> Option<[Ports; SLOTS]> {
     let line = |line: &str| {
         let (client, peer) = line.split_once(' ')?;
         Some(Ports {
@@ -367,9 +367,9 @@ fn parse_ports(text: &str) -> Option<[Ports; SEATS]> {
 /// If a replica listened on an ephemeral port, the kernel could assign that port to an outgoing
 /// connection while the replica is stopped, and a peer could even end up connected to itself. Each
 /// process starts searching at a different port, so that concurrent searches do not collide.
-fn free_ports() -> io::Result<[Ports; SEATS]> {
+fn free_ports() -> io::Result<[Ports; SLOTS]> {
     const FIRST: u32 = 20_000;
-    const BLOCK: u32 = 2 * SEATS as u32;
+    const BLOCK: u32 = 2 * SLOTS as u32;
     const BLOCKS: u32 = 600;
     static SEARCHES: AtomicU32 = AtomicU32::new(0);
     let mut refused = io::ErrorKind::AddrInUse.into();

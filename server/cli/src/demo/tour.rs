@@ -9,7 +9,7 @@ use super::client::Outcome;
 use super::error::DemoError;
 use super::formatting::{count, last_log_line, ms};
 use super::ledger::{Ledger, value_of};
-use super::replicas::{COUNT, SEATS, State};
+use super::replicas::{COUNT, SLOTS, State};
 use super::screen::{bold, dim};
 use super::watch::DemoState;
 use super::writer::{Pace, SHORT_TIMEOUT, Writer};
@@ -132,8 +132,8 @@ impl Tour {
         let mut latencies = Vec::new();
         for round in 0..READ_ROUNDS {
             let key = self.write_one(round).await?;
-            let ask = |which: usize| self.read_one(which, &key);
-            let (one, two, three) = tokio::join!(ask(0), ask(1), ask(2));
+            let send_request = |which: usize| self.read_one(which, &key);
+            let (one, two, three) = tokio::join!(send_request(0), send_request(1), send_request(2));
             for latency in [one, two, three] {
                 latencies.push(latency?);
             }
@@ -271,8 +271,10 @@ impl Tour {
         let (mut replicas, mut revision) = (Vec::new(), None);
         for client in &self.stage.clients[..COUNT] {
             let prefix = self.write_prefix();
-            let ask = async || client.get_all(&prefix, revision).await.ok();
-            let (at, found) = self.until("a replica to return all keys", ask).await?;
+            let send_request = async || client.get_all(&prefix, revision).await.ok();
+            let (at, found) = self
+                .until("a replica to return all keys", send_request)
+                .await?;
             revision = Some(at);
             replicas.push(found);
         }
@@ -390,11 +392,11 @@ impl Tour {
     pub(super) async fn until<T>(
         &self,
         what: &'static str,
-        mut ask: impl AsyncFnMut() -> Option<T>,
+        mut send_request: impl AsyncFnMut() -> Option<T>,
     ) -> Result<T, DemoError> {
         let started_at = Instant::now();
         loop {
-            if let Some(answer) = ask().await {
+            if let Some(answer) = send_request().await {
                 return Ok(answer);
             }
             self.all_live()?;
@@ -415,7 +417,7 @@ impl Tour {
 
     fn all_live(&self) -> StepResult {
         let mut replicas = self.stage.replicas();
-        for which in 0..SEATS {
+        for which in 0..SLOTS {
             if let State::Ended(status) = replicas.state(which) {
                 let log = replicas.log(which);
                 return Err(DemoError::Ended {

@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::StatusResponse;
 use little_raft_dashboard::frame::PageEvent;
 
 use super::client::Client;
-use super::replicas::{COUNT, Replicas, SEATS, State};
+use super::replicas::{COUNT, Replicas, SLOTS, State};
 use super::screen::{Screen, bold, dim};
 use super::writer::Writer;
 
@@ -33,8 +33,8 @@ pub struct DemoState {
 #[derive(Default)]
 struct Rates {
     at: Option<Instant>,
-    counts: [u64; SEATS],
-    per_second: [f64; SEATS],
+    counts: [u64; SLOTS],
+    per_second: [f64; SLOTS],
 }
 
 impl DemoState {
@@ -42,7 +42,7 @@ impl DemoState {
     pub fn new(replicas: Replicas, screen: Screen) -> Arc<Self> {
         let client = |which| Client::new(&replicas.client_address(which));
         Arc::new(Self {
-            clients: (0..SEATS).map(client).collect(),
+            clients: (0..SLOTS).map(client).collect(),
             replicas: Mutex::new(replicas),
             screen,
             controls_enabled: AtomicBool::new(false),
@@ -62,7 +62,7 @@ impl DemoState {
         let mut replicas = self.replicas();
         let mut runs =
             |which| replicas.state(which) == State::Running && !replicas.is_cut_off(which);
-        (0..SEATS).filter(|&which| runs(which)).collect()
+        (0..SLOTS).filter(|&which| runs(which)).collect()
     }
 
     /// Locks and returns the background writer.
@@ -71,12 +71,12 @@ impl DemoState {
     }
 
     /// Queries the status of all replicas concurrently. Replicas that do not respond yield `None`.
-    pub async fn statuses(&self) -> [Option<StatusResponse>; SEATS] {
+    pub async fn statuses(&self) -> [Option<StatusResponse>; SLOTS] {
         let asked = self.clients.iter().cloned();
         let asked: Vec<_> = asked
             .map(|client| tokio::spawn(async move { client.status(STATUS_TIMEOUT).await.ok() }))
             .collect();
-        let mut statuses = [const { None }; SEATS];
+        let mut statuses = [const { None }; SLOTS];
         for (status, asked) in statuses.iter_mut().zip(asked) {
             *status = asked.await.ok().flatten();
         }
@@ -131,7 +131,7 @@ impl DemoState {
         table
     }
 
-    fn per_second(&self) -> [f64; SEATS] {
+    fn per_second(&self) -> [f64; SLOTS] {
         let counts = self.writer().as_ref().map(Writer::acknowledged_by);
         let mut rates = lock(&self.rates);
         let Some(counts) = counts else {
@@ -162,12 +162,12 @@ fn word(state: State, answers: bool, leads: bool) -> &'static str {
     }
 }
 
-fn leader(statuses: &[Option<StatusResponse>; SEATS]) -> Option<(usize, u64)> {
+fn leader(statuses: &[Option<StatusResponse>; SLOTS]) -> Option<(usize, u64)> {
     let leads = |status: &StatusResponse| {
         let own = status.header.as_ref().map(|header| header.member_id);
         own == Some(status.leader)
     };
-    (0..SEATS)
+    (0..SLOTS)
         .filter_map(|which| Some((which, statuses[which].as_ref()?)))
         .filter(|(_, status)| leads(status))
         .map(|(which, status)| (which, status.raft_term))

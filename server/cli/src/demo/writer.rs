@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::client::{Client, Outcome};
 use super::ledger::{Ledger, value_of};
-use super::replicas::{COUNT, SEATS};
+use super::replicas::{COUNT, SLOTS};
 
 /// A short write timeout for use while replicas are being killed.
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -56,7 +56,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Record {
     ledger: Ledger,
-    acknowledged_by: [u64; SEATS],
+    acknowledged_by: [u64; SLOTS],
     latencies: Vec<Duration>,
     waiting: Vec<WriteWaiter>,
 }
@@ -110,7 +110,7 @@ impl Writer {
     }
 
     /// Returns how many writes each replica has acknowledged.
-    pub fn acknowledged_by(&self) -> [u64; SEATS] {
+    pub fn acknowledged_by(&self) -> [u64; SLOTS] {
         self.shared.record().acknowledged_by
     }
 

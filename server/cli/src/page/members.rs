@@ -59,7 +59,7 @@ pub struct Members {
 
 impl Members {
     /// Subscribes to all members of the cluster that `endpoints` belong to.
-    pub fn ask(endpoints: Vec<String>, connect: Connect) -> Self {
+    pub fn send_request(endpoints: Vec<String>, connect: Connect) -> Self {
         let (sender, news) = channel(UNREAD_MAX);
         let mut asking = JoinSet::new();
         asking.spawn(follow(endpoints, connect, sender));

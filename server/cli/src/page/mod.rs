@@ -49,7 +49,7 @@ pub fn follow(
     adjust: impl FnMut(&mut Frame) + Send + 'static,
 ) -> ClusterSubscription {
     let feed = Arc::new(FrameFeed::with_history(PAST_MAX));
-    let members = Members::ask(endpoints, Arc::new(connect));
+    let members = Members::send_request(endpoints, Arc::new(connect));
     let (past_sent, has_past) = watch::channel(false);
     let task = tokio::spawn(publish_frames(
         members,

@@ -16,7 +16,7 @@ use crate::command::command::Kind;
 use crate::port::connections::Connection;
 use crate::port::response_memory::{self, MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, rejected};
-use crate::store::{self, Answer, Page, Reader, Rejection};
+use crate::store::{self, CommandResponse, Page, Reader, Rejection};
 
 #[tonic::async_trait]
 impl Kv for Api {
@@ -103,7 +103,7 @@ impl Kv for Api {
             .write(&connection, caller, Kind::Put(request), Some(kib))
             .await?
         {
-            (permit, Answer::Put(response)) => {
+            (permit, CommandResponse::Put(response)) => {
                 let header = self.complete(response.header);
                 Ok(permit.until_read(PutResponse { header, ..response }))
             }
@@ -121,7 +121,7 @@ impl Kv for Api {
         let kib = response_memory::range_kib(request.prev_kv, &request.range_end);
         let command = Kind::DeleteRange(request);
         match self.write(&connection, caller, command, kib).await? {
-            (permit, Answer::DeleteRange(response)) => {
+            (permit, CommandResponse::DeleteRange(response)) => {
                 let header = self.complete(response.header);
                 Ok(permit.until_read(DeleteRangeResponse { header, ..response }))
             }
@@ -151,7 +151,7 @@ impl Kv for Api {
                 .write(&connection, caller, Kind::Txn(request), kib)
                 .await?
             {
-                (permit, Answer::Txn(response)) => (permit, response),
+                (permit, CommandResponse::Txn(response)) => (permit, response),
                 (_, answer) => unreachable!("unexpected response to a transaction: {answer:?}"),
             }
         };
@@ -166,7 +166,7 @@ impl Kv for Api {
         let request = self.admit(request)?;
         let (revision, physical) = (request.revision, request.physical);
         match self.node.propose(Kind::Compact(request)).await? {
-            Answer::Compact(response) => {
+            CommandResponse::Compact(response) => {
                 if physical && !self.reader.wait_cleaned(revision).await {
                     return Err(status::stopped());
                 }

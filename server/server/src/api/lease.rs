@@ -19,7 +19,7 @@ use super::{Api, random, requires_leader};
 use crate::command::Caller;
 use crate::command::command::Kind;
 use crate::status::rejected;
-use crate::store::{Answer, LeaseTime, Reader};
+use crate::store::{CommandResponse, LeaseTime, Reader};
 
 /// The maximum number of leases renewed in one leader query.
 const RENEWED_MAX: usize = 1000;
@@ -45,7 +45,7 @@ impl Lease for Leases {
         let revoke = Kind::LeaseRevoke(self.0.admit(request)?);
         self.0.permit(&caller, &revoke).await?;
         match self.0.node.propose_for(caller, revoke).await? {
-            Answer::LeaseRevoke(response) => {
+            CommandResponse::LeaseRevoke(response) => {
                 let header = self.0.complete(response.header);
                 Ok(Response::new(LeaseRevokeResponse { header }))
             }
@@ -179,7 +179,7 @@ impl Api {
             request.id = random_id()?;
         }
         match self.node.propose(Kind::LeaseGrant(request)).await? {
-            Answer::LeaseGrant(response) => Ok(LeaseGrantResponse {
+            CommandResponse::LeaseGrant(response) => Ok(LeaseGrantResponse {
                 header: self.complete(response.header),
                 ..response
             }),

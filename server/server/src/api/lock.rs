@@ -13,7 +13,7 @@ use super::callers::caller;
 use super::wait_queue::QueueTicket;
 use crate::command::command::Kind;
 use crate::status::rejected;
-use crate::store::{self, Answer};
+use crate::store::{self, CommandResponse};
 
 /// The Lock service. A client may cancel its request while waiting for a lock.
 pub struct Locks(pub Arc<Api>);
@@ -55,7 +55,7 @@ impl Lock for Locks {
         let delete = Kind::DeleteRange(delete);
         self.0.permit(&caller, &delete).await?;
         match self.0.node.propose_for(caller, delete).await? {
-            Answer::DeleteRange(response) => Ok(Response::new(UnlockResponse {
+            CommandResponse::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete(response.header),
             })),
             answer => unreachable!("unexpected response to a deletion: {answer:?}"),

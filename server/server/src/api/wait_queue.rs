@@ -22,7 +22,7 @@ use tonic::Status;
 use super::Api;
 use crate::command::Caller;
 use crate::command::command::Kind;
-use crate::store::{Answer, EventFilter};
+use crate::store::{CommandResponse, EventFilter};
 use crate::watch::EventFollower;
 use crate::work::Origin;
 
@@ -185,7 +185,7 @@ impl Api {
         let command = Kind::Txn(request);
         self.permit(caller, &command).await?;
         match self.node.propose_for(caller.clone(), command).await? {
-            Answer::Txn(response) => Ok(TxnResponse {
+            CommandResponse::Txn(response) => Ok(TxnResponse {
                 header: self.complete(response.header),
                 ..response
             }),

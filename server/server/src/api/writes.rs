@@ -12,7 +12,7 @@ use crate::command::command::Kind;
 use crate::port::connections::Connection;
 use crate::port::response_memory::{MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, rejected};
-use crate::store::{Answer, Reader};
+use crate::store::{CommandResponse, Reader};
 use crate::traces::in_current_span;
 use crate::work::Origin;
 
@@ -29,7 +29,7 @@ impl Api {
         caller: Caller,
         command: Kind,
         kib: Option<u32>,
-    ) -> Result<(MemoryPermit, Answer), Status> {
+    ) -> Result<(MemoryPermit, CommandResponse), Status> {
         self.permit(&caller, &command).await?;
         self.check_quota(self.reader.cost(&command))?;
         let is_long = self.reader.is_long_command(&command);
@@ -73,7 +73,7 @@ impl Api {
         origin: Origin,
         caller: Caller,
         command: Kind,
-    ) -> Result<Answer, Status> {
+    ) -> Result<CommandResponse, Status> {
         let turn = self.work.long_commands.turn(origin).await;
         // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;

@@ -137,8 +137,8 @@ fn crashes<'a>(
             let is_down = replica.condition == Condition::Down;
             let before = conditions.insert(&replica.id, is_down).unwrap_or(false);
             if before != is_down {
-                let deed = if is_down { "crash" } else { "restart" };
-                faults.push((frame.time, format!("{deed} {}", number(&replica.id))));
+                let action = if is_down { "crash" } else { "restart" };
+                faults.push((frame.time, format!("{action} {}", number(&replica.id))));
             }
         }
     }

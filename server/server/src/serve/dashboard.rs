@@ -94,9 +94,9 @@ async fn require_user(
             next.run(request).await
         }
         Ok(None) => {
-            let ask = [(header::WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
+            let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
             let text = "authentication is required\n";
-            (StatusCode::UNAUTHORIZED, ask, text).into_response()
+            (StatusCode::UNAUTHORIZED, challenge, text).into_response()
         }
         Err(status) => {
             (StatusCode::SERVICE_UNAVAILABLE, status.message().to_owned()).into_response()

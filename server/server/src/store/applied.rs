@@ -8,7 +8,7 @@ use little_raft_api::etcdserverpb::response_op::Response;
 
 use super::disk::DiskView;
 use super::error::{Rejection, StoreError};
-use super::execute::Answer;
+use super::execute::CommandResponse;
 use super::range::{Page, Selection};
 
 /// The maximum number of keys that are read inline, without moving to a blocking thread.
@@ -16,7 +16,7 @@ const SHORT_MAX: usize = 100;
 
 /// A response whose keys have been selected but not yet read.
 pub struct PendingResponse {
-    answer: Answer,
+    answer: CommandResponse,
     /// The selected keys of each range and deletion, in order. `None` for a deletion that does not
     /// return its keys.
     selected: Vec<Option<Selection>>,
@@ -32,7 +32,7 @@ impl fmt::Debug for PendingResponse {
 
 impl PendingResponse {
     pub(super) fn new(
-        answer: Answer,
+        answer: CommandResponse,
         selected: Vec<Option<Selection>>,
         view: Option<DiskView>,
     ) -> Self {
@@ -54,7 +54,7 @@ impl PendingResponse {
     /// # Errors
     ///
     /// Returns an error if a record is unreadable or corrupt.
-    pub fn answer(self) -> Result<Answer, Rejection> {
+    pub fn answer(self) -> Result<CommandResponse, Rejection> {
         let Self {
             mut answer,
             selected,
@@ -67,8 +67,8 @@ impl PendingResponse {
                 _ => Ok(Page::default()),
             });
         match &mut answer {
-            Answer::DeleteRange(deletion) => deletion.prev_kvs = next(&mut pages)?.kvs,
-            Answer::Txn(txn) => fill(txn, &mut pages)?,
+            CommandResponse::DeleteRange(deletion) => deletion.prev_kvs = next(&mut pages)?.kvs,
+            CommandResponse::Txn(txn) => fill(txn, &mut pages)?,
             _ => {}
         }
         Ok(answer)

@@ -27,7 +27,7 @@ pub const REVISION_MAX: i64 = i64::MAX / 2;
 
 /// The response to a command.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum CommandResponse {
     /// The response to a put.
     Put(PutResponse),
     /// The response to a deletion.
@@ -100,26 +100,28 @@ pub(super) struct Execution<'a> {
 }
 
 impl Execution<'_> {
-    fn command(&mut self, command: Kind) -> Result<Answer, Rejection> {
+    fn command(&mut self, command: Kind) -> Result<CommandResponse, Rejection> {
         match command {
             Kind::Put(request) => {
                 check::put(&request)?;
                 // The order of these checks determines which error the client receives.
                 self.check_lease(&request)?;
                 self.check_kept(&request)?;
-                Ok(Answer::Put(self.put(request)?))
+                Ok(CommandResponse::Put(self.put(request)?))
             }
             Kind::DeleteRange(request) => {
                 check::delete_range(&request)?;
-                Ok(Answer::DeleteRange(self.delete_range(request)?))
+                Ok(CommandResponse::DeleteRange(self.delete_range(request)?))
             }
-            Kind::Txn(request) => Ok(Answer::Txn(self.txn(request)?)),
-            Kind::Compact(request) => Ok(Answer::Compact(self.compact(&request)?)),
-            Kind::LeaseGrant(request) => Ok(Answer::LeaseGrant(self.grant(&request)?)),
-            Kind::LeaseRevoke(request) => Ok(Answer::LeaseRevoke(self.revoke(request.id)?)),
+            Kind::Txn(request) => Ok(CommandResponse::Txn(self.txn(request)?)),
+            Kind::Compact(request) => Ok(CommandResponse::Compact(self.compact(&request)?)),
+            Kind::LeaseGrant(request) => Ok(CommandResponse::LeaseGrant(self.grant(&request)?)),
+            Kind::LeaseRevoke(request) => {
+                Ok(CommandResponse::LeaseRevoke(self.revoke(request.id)?))
+            }
             Kind::ExpireLease(ended) => {
                 self.expire(ended)?;
-                Ok(Answer::ExpireLease)
+                Ok(CommandResponse::ExpireLease)
             }
             Kind::EnableAuth(_)
             | Kind::DisableAuth(_)
@@ -133,15 +135,15 @@ impl Execution<'_> {
             | Kind::GrantPermission(_)
             | Kind::RevokePermission(_) => {
                 self.manage(command)?;
-                Ok(Answer::Auth)
+                Ok(CommandResponse::Auth)
             }
             Kind::Attributes(attributes) => {
                 Arc::make_mut(&mut self.state.members).insert(attributes.id, attributes);
-                Ok(Answer::Attributes)
+                Ok(CommandResponse::Attributes)
             }
             Kind::RaiseRevision(request) => {
                 self.raise_revision(request.by)?;
-                Ok(Answer::RaiseRevision)
+                Ok(CommandResponse::RaiseRevision)
             }
         }
     }

@@ -70,7 +70,7 @@ pub use check::{
 pub use checkpoint::Checkpoint;
 pub use error::{Rejection, ShrinkError, StoreError};
 pub use events::{EventFilter, Events};
-pub use execute::{Answer, REVISION_MAX};
+pub use execute::{CommandResponse, REVISION_MAX};
 pub use hash::Hash;
 pub use lease_commands::TTL_MAX;
 pub use lease_deadlines::{LeaseAnswer, LeaseQuery, LeaseTime};

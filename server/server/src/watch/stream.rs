@@ -34,8 +34,8 @@ pub type Permit = Box<dyn Fn(&EventFilter) -> Result<(), Status> + Send + Sync>;
 /// Resolves to an error when the stream must terminate.
 pub type Ending = Pin<Box<dyn Future<Output = Status> + Send>>;
 /// The stream of responses to one client.
-pub type Answers = Pin<Box<dyn tokio_stream::Stream<Item = Answer> + Send>>;
-type Answer = Result<WatchResponse, Status>;
+pub type Answers = Pin<Box<dyn tokio_stream::Stream<Item = WatchResult> + Send>>;
+type WatchResult = Result<WatchResponse, Status>;
 
 /// A watch stream. It makes progress only when polled, so no responses accumulate for a client that
 /// is not reading.
@@ -122,7 +122,7 @@ impl Stream {
     }
 
     /// Returns the next response, or `None` at the end of the stream.
-    async fn next(&mut self) -> Option<Answer> {
+    async fn next(&mut self) -> Option<WatchResult> {
         loop {
             if let Some(answer) = self.answers.pop_front() {
                 return Some(Ok(answer));

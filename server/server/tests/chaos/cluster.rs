@@ -287,18 +287,18 @@ impl Cluster {
 
     /// Sends a request to each server in turn until the request succeeds, skipping the server in
     /// slot `place`.
-    async fn asked<T, Answer>(
+    async fn asked<T, Reply>(
         &self,
         place: usize,
-        ask: impl Fn(Client) -> Answer,
+        send_request: impl Fn(Client) -> Reply,
     ) -> Result<T, String>
     where
-        Answer: Future<Output = Result<T, Status>>,
+        Reply: Future<Output = Result<T, Status>>,
     {
         let started_at = Instant::now();
         let others: Vec<usize> = (0..COUNT).filter(|other| *other != place).collect();
         for other in others.iter().cycle() {
-            match ask(self.client(*other)).await {
+            match send_request(self.client(*other)).await {
                 Ok(answer) => return Ok(answer),
                 Err(status) if started_at.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("membership change failed: {status}"));

@@ -11,7 +11,7 @@ use crate::common::TestDir;
 use crate::journal::Journal;
 use crate::link::LinkState;
 use crate::random::Random;
-use crate::store::{Answer, Store};
+use crate::store::{Store, StoreResponse};
 use crate::workload::nanoseconds;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ impl Recorder {
     async fn call(&self, place: usize, call: Call) -> Operation {
         let called = self.journal.elapsed();
         let answer = self.store(place).call(KEY, call, true).await;
-        let Answer::Done(found) = answer else {
+        let StoreResponse::Done(found) = answer else {
             panic!("{call} at {place}: {answer:?}");
         };
         self.operation(place, call, called, found)

@@ -49,7 +49,7 @@ impl Value {
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum StoreResponse {
     /// The request succeeded. Contains the register's previous value, if the response includes it.
     Done(Option<Held>),
     NotDone,
@@ -70,7 +70,7 @@ impl Store {
     }
 
     /// Sends a request. If `returns_previous` is set, a put returns the value that it replaced.
-    pub async fn call(&mut self, key: &str, call: Call, returns_previous: bool) -> Answer {
+    pub async fn call(&mut self, key: &str, call: Call, returns_previous: bool) -> StoreResponse {
         let answer = match call {
             Call::Get => self.get(key).await.map(Some),
             Call::Put { value } => self.put(key, Value(value), returns_previous).await,
@@ -79,7 +79,7 @@ impl Store {
                 swapped.await.map(Some)
             }
         };
-        answer.map_or_else(|status| failed(&status), Answer::Done)
+        answer.map_or_else(|status| failed(&status), StoreResponse::Done)
     }
 
     /// Reads the local state of this server, which may be stale.
@@ -126,10 +126,10 @@ impl Store {
     }
 }
 
-fn failed(status: &Status) -> Answer {
+fn failed(status: &Status) -> StoreResponse {
     match Outcome::of_failed(status) {
-        Outcome::Rejected | Outcome::Unsent => Answer::NotDone,
-        _ => Answer::Unknown,
+        Outcome::Rejected | Outcome::Unsent => StoreResponse::NotDone,
+        _ => StoreResponse::Unknown,
     }
 }
 

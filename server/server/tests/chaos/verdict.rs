@@ -8,7 +8,7 @@ use little_raft_history::{Call, Operation, check_each};
 
 use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;
-use crate::store::{Answer, Store};
+use crate::store::{Store, StoreResponse};
 use crate::workload::{Observations, nanoseconds};
 
 /// The client number of the final reads.
@@ -45,7 +45,7 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
         let called = journal.elapsed();
         let mut store = Store::new(client.clone(), RECOVERY_TIMEOUT);
         let answer = store.call(key, Call::Get, true).await;
-        if let Answer::Done(found) = answer {
+        if let StoreResponse::Done(found) = answer {
             return Ok(Operation {
                 client: READER,
                 key: key.into(),

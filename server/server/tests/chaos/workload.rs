@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use crate::journal::Journal;
 use crate::random::Random;
-use crate::store::{Answer, Store, Value};
+use crate::store::{Store, StoreResponse, Value};
 
 const CLIENTS: u64 = 8;
 /// The number of registers in use at a time. The clients regularly switch to new registers, so that
@@ -142,7 +142,7 @@ impl Caller {
         let put = Call::Put { value: value.0 };
         let answer = self.store().call(&key, put, false).await;
         self.count(answer);
-        if let Answer::Done(_) = answer {
+        if let StoreResponse::Done(_) = answer {
             let mut observations = self
                 .observations
                 .lock()
@@ -160,11 +160,11 @@ impl Caller {
         let ended = self.journal.elapsed();
         self.count(answer);
         let (ended, found) = match answer {
-            Answer::Done(found) => (Some(ended), found),
-            Answer::Unknown => (None, None),
+            StoreResponse::Done(found) => (Some(ended), found),
+            StoreResponse::Unknown => (None, None),
             // The server reported that the request had no effect. If a later read returns the value
             // from this request, the checker reports a violation.
-            Answer::NotDone => return,
+            StoreResponse::NotDone => return,
         };
         if let Some(found) = found {
             self.last = found;
@@ -196,19 +196,19 @@ impl Caller {
         }
     }
 
-    fn count(&mut self, answer: Answer) {
+    fn count(&mut self, answer: StoreResponse) {
         let mut observations = self
             .observations
             .lock()
             .expect("lock should not be poisoned");
         let count = match answer {
-            Answer::Done(_) => &mut observations.counts.answered,
-            Answer::Unknown => &mut observations.counts.unknown,
-            Answer::NotDone => &mut observations.counts.refused,
+            StoreResponse::Done(_) => &mut observations.counts.answered,
+            StoreResponse::Unknown => &mut observations.counts.unknown,
+            StoreResponse::NotDone => &mut observations.counts.refused,
         };
         *count += 1;
         drop(observations);
-        if !matches!(answer, Answer::Done(_)) {
+        if !matches!(answer, StoreResponse::Done(_)) {
             self.switch_server();
         }
     }

@@ -65,7 +65,7 @@ pub async fn flood(way: String, target: Target) {
             tokio::join!(
                 target.calls(5000, AUTHENTICATE, "", wrong.clone()),
                 target.calls(500, AUTHENTICATE, "", wrong),
-                ask(&target.page, 20, "/", WRONG),
+                send_request(&target.page, 20, "/", WRONG),
             );
         }
         "unfinished" => {
@@ -96,9 +96,9 @@ pub async fn flood(way: String, target: Target) {
         }
         "pages" => {
             tokio::join!(
-                ask(&target.page, 200, "/frames", READER),
-                ask(&target.metrics, 200, "/metrics", ""),
-                ask(&target.client, 200, "/metrics", ""),
+                send_request(&target.page, 200, "/frames", READER),
+                send_request(&target.metrics, 200, "/metrics", ""),
+                send_request(&target.client, 200, "/metrics", ""),
             );
         }
         "silence" => {
@@ -152,7 +152,7 @@ impl Target {
 }
 
 /// Requests `path` repeatedly on `count` concurrent connections.
-async fn ask(address: &str, count: usize, path: &str, user: &str) {
+async fn send_request(address: &str, count: usize, path: &str, user: &str) {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic {user}\r\n\r\n");
     let once = async || {
         let mut stream = TcpStream::connect(address).await?;

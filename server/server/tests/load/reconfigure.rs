@@ -27,7 +27,7 @@ fn rolling_replacement_of_five_members_under_load() {
         for new in 3..10 {
             let joins = three.newcomer(new, &members);
             three
-                .ask_for(joins, members[0])
+                .request_change(joins, members[0])
                 .await
                 .expect("replica should join");
             writer.set_enabled(new, true);
@@ -37,7 +37,7 @@ fn rolling_replacement_of_five_members_under_load() {
                 writer.set_enabled(old, false);
                 let leaves = three.leaver(old).await;
                 three
-                    .ask_for(leaves, members[0])
+                    .request_change(leaves, members[0])
                     .await
                     .expect("replica should leave");
                 three.gone(old).await;
@@ -81,7 +81,7 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
                 2 => (three.leaver(guest).await, 1),
                 _ => (Change::MoveLeader(three.id(follower).await), 1),
             };
-            let change = three.ask_for(change, leader);
+            let change = three.request_change(change, leader);
             // Kill the replica at a different point in the step each time.
             tokio::time::sleep(lasts * times * (cycle as u32 % 5) / 4).await;
             if change.is_finished() {

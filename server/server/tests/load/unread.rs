@@ -41,7 +41,10 @@ async fn zero_window_client(server: &Server) -> Grpc<Channel> {
     )
 }
 
-async fn ask(mut client: Grpc<Channel>, request: RangeRequest) -> Streaming<RangeResponse> {
+async fn send_request(
+    mut client: Grpc<Channel>,
+    request: RangeRequest,
+) -> Streaming<RangeResponse> {
     client.ready().await.expect("channel should be ready");
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
     let codec = ProstCodec::<RangeRequest, RangeResponse>::default();
@@ -65,7 +68,7 @@ fn unread_responses_do_not_block_other_reads() {
         }
         let mut unread = Vec::new();
         for _ in 0..CLIENTS {
-            unread.push(ask(zero_window_client(&server).await, all()).await);
+            unread.push(send_request(zero_window_client(&server).await, all()).await);
         }
         let read = kv.range(all()).await.expect("read should not be blocked");
         assert_eq!(read.into_inner().kvs.len(), MEGABYTES);
@@ -97,7 +100,7 @@ fn single_key_responses_count_toward_global_limit() {
         for _ in 0..11 {
             let client = zero_window_client(&server).await;
             for _ in 0..100 {
-                unread.push(ask(client.clone(), key.clone()).await);
+                unread.push(send_request(client.clone(), key.clone()).await);
             }
         }
         assert!(

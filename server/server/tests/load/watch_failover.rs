@@ -122,8 +122,9 @@ async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, 
 
 /// Returns all written keys, by revision.
 async fn written(three: &mut TestCluster) -> ReceivedEvents {
-    let ask = async |three: &TestCluster| three.clients[0].get_all(PREFIX, None).await.ok();
-    let (_, keys) = three.until("all keys", ask).await;
+    let send_request =
+        async |three: &TestCluster| three.clients[0].get_all(PREFIX, None).await.ok();
+    let (_, keys) = three.until("all keys", send_request).await;
     let mut written = ReceivedEvents::new();
     for kv in keys {
         let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");

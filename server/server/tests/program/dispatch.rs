@@ -21,7 +21,7 @@ const LOCAL: &str = "Host: localhost";
 const FRIEND: &str = "http://friend.example:8000";
 
 /// Sends an HTTP/1.1 request and returns the response in lowercase.
-fn ask(address: &str, line: &str, headers: &[&str], body: &str) -> String {
+fn send_request(address: &str, line: &str, headers: &[&str], body: &str) -> String {
     until("the port", || TcpStream::connect(address).is_ok());
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
     stream
@@ -78,7 +78,7 @@ fn only_grpc_reaches_the_services() {
     for kind in ["text/plain", "application/grpc"] {
         let headers = [LOCAL, &format!("Content-Type: {kind}")];
         let line = format!("POST {PUT}");
-        let answer = ask(server.address(), &line, &headers, PUT_MESSAGE);
+        let answer = send_request(server.address(), &line, &headers, PUT_MESSAGE);
         assert_eq!(code(&answer), "404", "{kind}");
     }
     for kind in ["text/plain", "application/grpc-web", "application/grpcx"] {
@@ -97,7 +97,7 @@ fn cross_origin_requests_require_cors_flag() {
     let form = "Content-Type: application/x-www-form-urlencoded";
     let put = |server: &Server, headers: &[&str]| {
         let headers = [&[form], headers].concat();
-        ask(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
+        send_request(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
     };
     let (closed, open) = (started(&[]), started(&[&format!("--cors={FRIEND}")]));
     for server in [&closed, &open] {
@@ -147,7 +147,7 @@ fn http_restrictions_match_etcd() {
             ),
             (&open, "POST /v3/kv/put", &[evil, &origin], "200", Some("*")),
         ] {
-            let answer = ask(server.address(), line, headers, PUT_JSON);
+            let answer = send_request(server.address(), line, headers, PUT_JSON);
             let mut lines = answer.lines();
             let shared = lines.find_map(|line| line.strip_prefix("access-control-allow-origin: "));
             assert_eq!(
@@ -168,7 +168,7 @@ fn http_restrictions_match_etcd() {
 fn dashboard_rejects_unknown_hosts_and_origins() {
     let page = format!("127.0.0.1:{}", free_port());
     let mut server = started(&[&format!("--listen-dashboard-urls=http://{page}")]);
-    let about = |headers: &[&str]| code(&ask(&page, "GET /about", headers, "")).to_owned();
+    let about = |headers: &[&str]| code(&send_request(&page, "GET /about", headers, "")).to_owned();
     assert_eq!(about(&["Host: 10.0.0.1:8080"]), "200");
     assert_eq!(about(&[LOCAL, "Origin: http://localhost"]), "200");
     assert_eq!(about(&[LOCAL, "Origin: http://evil.example"]), "403");
@@ -192,8 +192,8 @@ fn each_port_serves_only_its_own_endpoints() {
         (&http, "200", "200"),
         (&metrics, "200", "404"),
     ] {
-        let got = ask(address, "GET /version", &[LOCAL], "");
-        let put = ask(address, "POST /v3/kv/put", &[LOCAL], PUT_JSON);
+        let got = send_request(address, "GET /version", &[LOCAL], "");
+        let put = send_request(address, "POST /v3/kv/put", &[LOCAL], PUT_JSON);
         assert_eq!((code(&got), code(&put)), (version, gateway), "{address}");
     }
     for address in [&http, &metrics] {
@@ -216,7 +216,7 @@ fn witness_restricts_its_ports_like_other_members() {
         (witness.address(), &[LOCAL, "Origin: null"], "403"),
         (&metrics, &[LOCAL], "404"),
     ] {
-        let answer = ask(address, status, headers, "{}");
+        let answer = send_request(address, status, headers, "{}");
         assert_eq!(code(&answer), expected, "{address} {headers:?}");
     }
 }

@@ -261,7 +261,9 @@ fn events(server: &Server, newest: i64) -> Vec<Value> {
             start_revision: COMPACTED + 1,
             ..WatchCreateRequest::default()
         };
-        watches.ask(RequestUnion::CreateRequest(watch)).await;
+        watches
+            .send_request(RequestUnion::CreateRequest(watch))
+            .await;
         let mut events = Vec::new();
         let mut upto = 0;
         while upto < newest {

@@ -15,17 +15,17 @@ use crate::common::{Server, http};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A response that is being read.
-struct Answer {
+struct HttpResponse {
     code: String,
     lines: BufReader<TcpStream>,
 }
 
-fn post(server: &Server, path: &str, body: &str) -> Answer {
+fn post(server: &Server, path: &str, body: &str) -> HttpResponse {
     post_with("", server, path, body)
 }
 
 /// Sends a request with these additional headers.
-fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> Answer {
+fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> HttpResponse {
     let address = server.address();
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
@@ -42,10 +42,10 @@ fn post_with(headers: &str, server: &Server, path: &str, body: &str) -> Answer {
     let mut first = String::new();
     lines.read_line(&mut first).expect("server should respond");
     let code = first.split(' ').nth(1).unwrap_or_default().to_owned();
-    Answer { code, lines }
+    HttpResponse { code, lines }
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the next JSON object. Each is on its own line, between the chunk headers.
     fn next(&mut self) -> Option<Value> {
         loop {

@@ -51,7 +51,7 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
 }
 
 /// Performs a read and starts a watch concurrently.
-async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
+async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
     let (read, (watches, start_revision)) =
         tokio::join!(read_local(channel.clone()), watch_from_now(channel));
     (read, watches, start_revision)
@@ -59,10 +59,10 @@ async fn ask(channel: Channel) -> (RangeResponse, Watches, i64) {
 
 /// Starts the last member while the other members are paused, sends it a read and a watch request,
 /// and then resumes the other members.
-async fn ask_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
+async fn query_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     three[..2].iter().for_each(|server| server.pause());
     three[2].restart();
-    let mut asked = tokio::spawn(ask(three[2].channel().await));
+    let mut asked = tokio::spawn(send_request(three[2].channel().await));
     let early = timeout(SILENCE, &mut asked).await;
     let address = three[2].address();
     let live = http(address, "/livez");
@@ -90,7 +90,7 @@ fn p75_restarted_member_serves_no_stale_reads_or_watches() {
         let value = kill.to_string();
         let written = write(&others, &value);
         block_on(async {
-            let (read, mut watches, start_revision) = ask_first(&mut three).await;
+            let (read, mut watches, start_revision) = query_first(&mut three).await;
             let read = read.kvs.first().map(|kv| kv.value.clone());
             assert_eq!(read, Some(value.into()));
             assert!(
@@ -139,7 +139,8 @@ fn p75_readded_wiped_member_never_returns_empty_state() {
     soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
-    let (read, _, start_revision) = block_on(async { ask(three[2].channel().await).await });
+    let (read, _, start_revision) =
+        block_on(async { send_request(three[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
     assert!(
         start_revision >= written,

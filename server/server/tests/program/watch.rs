@@ -130,10 +130,16 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
     let mut all = Vec::new();
     for (step, count) in script() {
         match step {
-            Action::Watch(request) => watches.ask(RequestUnion::CreateRequest(request)).await,
+            Action::Watch(request) => {
+                watches
+                    .send_request(RequestUnion::CreateRequest(request))
+                    .await
+            }
             Action::Cancel(watch_id) => {
                 let request = WatchCancelRequest { watch_id };
-                watches.ask(RequestUnion::CancelRequest(request)).await;
+                watches
+                    .send_request(RequestUnion::CancelRequest(request))
+                    .await;
             }
             Action::RequestProgress => watches.request_progress().await,
             Action::Put(key, value) => {
@@ -252,7 +258,7 @@ fn new_watch_misses_no_concurrent_write() {
             assert_eq!(event.mod_revision, revision(&created) + 1);
             let watch_id = created.watch_id;
             let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id });
-            watches.ask(cancel).await;
+            watches.send_request(cancel).await;
             while !watches.next().await.canceled {}
         }
         writing.abort();

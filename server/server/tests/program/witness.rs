@@ -23,10 +23,10 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+fn until<T>(what: &str, mut send_request: impl FnMut() -> Option<T>) -> T {
     let started_at = Instant::now();
     loop {
-        if let Some(answer) = ask() {
+        if let Some(answer) = send_request() {
             return answer;
         }
         assert!(

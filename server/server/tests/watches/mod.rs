@@ -64,19 +64,19 @@ impl Watches {
         Ok(Self { requests, answers })
     }
 
-    pub async fn ask(&self, union: RequestUnion) {
+    pub async fn send_request(&self, union: RequestUnion) {
         let sent = self.requests.send(request(union)).await;
         sent.expect("stream should be open");
     }
 
     pub async fn request_progress(&self) {
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        self.ask(progress).await;
+        self.send_request(progress).await;
     }
 
     /// Creates a watch and returns the first response.
     pub async fn watch(&mut self, watch: WatchCreateRequest) -> WatchResponse {
-        self.ask(RequestUnion::CreateRequest(watch)).await;
+        self.send_request(RequestUnion::CreateRequest(watch)).await;
         self.next().await
     }
 

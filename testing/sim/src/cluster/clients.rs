@@ -126,7 +126,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     /// Generates a random request for the replica described by `call`.
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &mut self,
         random: &mut Random,
         call: Call,
@@ -198,7 +198,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     /// Returns a command that is not restricted to a term.
-    pub(super) fn ask_for_command(
+    pub(super) fn request_command(
         &mut self,
         random: &mut Random,
         call: Call,

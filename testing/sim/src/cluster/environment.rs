@@ -35,7 +35,7 @@ pub(super) struct Environment {
 }
 
 impl Environment {
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn generate(random: &mut Random) -> Self {
         let is_symmetric = random.chance(50);
         let rough = u64::from(!is_symmetric);
         Self {
@@ -114,7 +114,7 @@ impl Environment {
     }
 }
 
-pub(super) fn draw_timing(random: &mut Random) -> Timing {
+pub(super) fn generate_timing(random: &mut Random) -> Timing {
     let election = random.pick(&[100, 200, 400]);
     Timing {
         heartbeat: Duration::from_millis(election / random.pick(&[2, 3, 5])),

@@ -42,7 +42,7 @@ pub(super) enum Fault {
     /// A leader steps down during a log read, and the entries being read are overwritten.
     LateRead,
     /// A clone of a data directory runs alongside the original.
-    Twin,
+    ClonedDirectory,
     /// Replicas restart at different addresses.
     Move,
     /// A new replica joins through an existing member.
@@ -81,7 +81,7 @@ impl Fault {
         Self::OlderCopy,
         Self::WipedMajority,
         Self::LateRead,
-        Self::Twin,
+        Self::ClonedDirectory,
         Self::Move,
         Self::Join,
         Self::SlowLinks,
@@ -139,7 +139,7 @@ impl Fault {
             Self::Forgery => "fault: forged message",
             Self::TornChange => "fault: partition during membership change",
             Self::OlderCopy => "fault: restore from outdated backups",
-            Self::Twin => "fault: cloned data directory",
+            Self::ClonedDirectory => "fault: cloned data directory",
             Self::Move => "fault: address change",
             Self::Join => "fault: new replica joins",
             Self::SlowLinks => "fault: slow links",
@@ -175,7 +175,7 @@ impl Faults {
     }
 
     /// Picks a fault that can be injected at any time.
-    pub(super) fn draw(&self, random: &mut Random) -> Option<Fault> {
+    pub(super) fn generate(&self, random: &mut Random) -> Option<Fault> {
         let any_time = self.0.iter().filter(|fault| !fault.has_own_scenario());
         let any_time: Vec<Fault> = any_time.copied().collect();
         (!any_time.is_empty()).then(|| random.pick(&any_time))

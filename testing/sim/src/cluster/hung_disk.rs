@@ -29,7 +29,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let id = self.random.pick(&spared);
         self.log_event(format!("the disk of {id} hangs indefinitely"));
-        self.standstill(id).disk_hangs = true;
+        self.stall(id).disk_hangs = true;
         // A leader may detect the hung disk before any command arrives.
         let until = self.now + self.random.below(400 * MILLI);
         while self.now < until {
@@ -51,7 +51,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             if self.clients.open.is_empty() {
                 let other = self.random.pick(others);
-                self.ask_of(other);
+                self.send_request_to(other);
             }
             self.step()?;
         }

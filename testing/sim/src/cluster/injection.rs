@@ -12,7 +12,7 @@ use little_raft_engine::{ChangeRequest, EngineInput, Responder};
 
 use super::conditions;
 use super::disk::Failure;
-use super::environment::draw_timing;
+use super::environment::generate_timing;
 use super::fault::Fault;
 use super::world::{SimEvent, World, address};
 use crate::clock::{HOUR, MILLI, SECOND};
@@ -22,7 +22,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.injects_faults {
             return;
         }
-        let fault = self.faults.draw(&mut self.random);
+        let fault = self.faults.generate(&mut self.random);
         let fault = fault.filter(|fault| !self.must_wait(*fault));
         let ids: Vec<u64> = self.running().collect();
         if let (Some(fault), false) = (fault, ids.is_empty()) {
@@ -87,12 +87,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             Fault::HungDisk => {
                 let most = self.random.pick(&[100 * MILLI, SECOND, 20 * SECOND]);
-                self.standstill(id).disk_hangs = true;
+                self.stall(id).disk_hangs = true;
                 self.repair_within(id, 10 * MILLI, most);
             }
             Fault::Pause => {
                 let most = self.random.pick(&[200 * MILLI, SECOND, 5 * SECOND]);
-                self.standstill(id).is_paused = true;
+                self.stall(id).is_paused = true;
                 self.repair_within(id, 100 * MILLI, most);
             }
             Fault::FullDisk => {
@@ -132,7 +132,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     .wall_offset = offset;
             }
             Fault::Forgery => self.forge(id),
-            Fault::Twin => self.start_twin(id),
+            Fault::ClonedDirectory => self.start_clone(id),
             Fault::Move => self.move_to_other_addresses(id),
             Fault::Join => self.join_at(id),
             // These faults have dedicated scenarios or are always active.
@@ -336,7 +336,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members: Vec<u64> = members.map(|member| member.id.0).collect();
         let mut changes = Vec::new();
         if members.len() < 6 && self.random.chance(600) {
-            let is_witness = self.draws_witness();
+            let is_witness = self.is_next_a_witness();
             let new = self.newcomer(is_witness);
             changes.push(self.joining(new));
         }
@@ -379,7 +379,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Changes the timeouts of one replica or of the whole cluster.
     fn change_timing(&mut self, id: u64) {
-        let mut timing = draw_timing(&mut self.random);
+        let mut timing = generate_timing(&mut self.random);
         // Do not lengthen the heartbeat interval, because followers must catch up between two
         // digest comparisons.
         timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);

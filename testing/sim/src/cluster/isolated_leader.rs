@@ -47,7 +47,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let event = self.clients.read_newest();
             self.give(id, event);
         } else {
-            self.ask_for_command(id)
+            self.request_command(id)
         }
         let after = self.random.between(100 * MICRO, 5 * MILLI);
         self.at(after, SimEvent::ReadOn { id, until });

@@ -203,7 +203,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn commit_by(&mut self, ids: &[u64]) -> Result<bool, Violation> {
         let (before, until) = (self.clients.counts.applied, self.now + PATIENCE);
         while self.clients.counts.applied == before && self.now < until {
-            ids.iter().for_each(|id| self.ask_for_command(*id));
+            ids.iter().for_each(|id| self.request_command(*id));
             self.pass(20 * MILLI)?;
         }
         Ok(self.clients.counts.applied > before)

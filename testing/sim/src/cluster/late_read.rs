@@ -46,7 +46,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // always loaded into memory, so only the entries of earlier writes have to be read from
         // disk.
         for _ in 0..3 {
-            self.ask_for_command(leader);
+            self.request_command(leader);
             self.pass(self.election_nanos() / 6)?;
         }
         self.break_down(leader, Fault::Kill);

@@ -39,7 +39,7 @@ struct Link {
 pub(super) const MTU: usize = 1_500;
 
 impl Links {
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn generate(random: &mut Random) -> Self {
         let limits = Limits {
             latency: random.pick(&[5, 75, 300, 500]) * MILLI,
             bytes_per_second: random.pick(&[64 << 10, 256 << 10, 4 << 20]),

@@ -178,7 +178,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.data_loss.is_some() || !members.contains(&asked) || members.len() >= 6 {
             return;
         }
-        let is_witness = self.draws_witness();
+        let is_witness = self.is_next_a_witness();
         let new = self
             .hosts
             .keys()
@@ -186,10 +186,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .expect("at least one replica should exist")
             + 1;
         self.add_replica(new, Vec::new(), is_witness);
-        self.ask_to_join(new, asked);
+        self.request_join(new, asked);
     }
 
-    fn ask_to_join(&mut self, id: u64, asked: u64) {
+    fn request_join(&mut self, id: u64, asked: u64) {
         let Change::Add(newcomer) = self.joining(id) else {
             unreachable!("`joining` returns `Change::Add`");
         };
@@ -219,7 +219,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     self.reach("retried join already accepted");
                     self.accept(id);
                 }
-                Err(_) => self.ask_again(id),
+                Err(_) => self.retry_join(id),
             }
         }
     }
@@ -238,7 +238,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         members.and_then(|members| check_expected(members, &newcomer)) == Some(Ok(()))
     }
 
-    fn ask_again(&mut self, id: u64) {
+    fn retry_join(&mut self, id: u64) {
         let members = self.members();
         let running: Vec<u64> = self
             .running()
@@ -250,6 +250,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return self.at(MILLI, SimEvent::Start(id));
         }
         let asked = self.random.pick(&running);
-        self.ask_to_join(id, asked);
+        self.request_join(id, asked);
     }
 }

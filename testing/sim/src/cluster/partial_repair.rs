@@ -26,7 +26,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if kinds.is_empty() {
             return Ok(());
         }
-        let broken = self.draw_broken();
+        let broken = self.generate_broken();
         self.repair_all();
         self.log_event(format!("except for {broken:?}"));
         for id in &broken {
@@ -45,7 +45,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Picks the replicas that stay faulty, such that the rest can still make progress.
-    fn draw_broken(&mut self) -> BTreeSet<u64> {
+    fn generate_broken(&mut self) -> BTreeSet<u64> {
         let mut ids: Vec<u64> = self.hosts.keys().copied().collect();
         let begin = self.random.below(ids.len() as u64) as usize;
         ids.rotate_left(begin);
@@ -63,8 +63,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Injects a fault that lasts until it is explicitly repaired.
     pub(super) fn break_down(&mut self, id: u64, kind: Fault) {
         match kind {
-            Fault::Pause => self.standstill(id).is_paused = true,
-            Fault::HungDisk => self.standstill(id).disk_hangs = true,
+            Fault::Pause => self.stall(id).is_paused = true,
+            Fault::HungDisk => self.stall(id).disk_hangs = true,
             Fault::Kill => {
                 self.end(id);
                 self.hosts[&id].disk.survive_kill();
@@ -108,7 +108,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let text = format!("{when}, but {well:?} cannot commit");
                 self.violate("liveness", text);
             }
-            well.iter().for_each(|id| self.ask_for_command(*id));
+            well.iter().for_each(|id| self.request_command(*id));
             self.pass(20 * MILLI)?;
         }
         Ok(())

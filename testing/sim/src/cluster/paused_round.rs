@@ -27,7 +27,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         self.log_event(format!("{id} is paused during a read confirmation round"));
-        self.standstill(id).is_paused = true;
+        self.stall(id).is_paused = true;
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
         self.at(end, SimEvent::Repair(id));
@@ -43,7 +43,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Records a coverage point if another leader committed entries during the pause.
     pub(super) fn end_of_pause(&mut self, id: u64) {
-        if self.standstill(id).is_paused && self.is_replaced(id) {
+        if self.stall(id).is_paused && self.is_replaced(id) {
             self.reach("leader deposed during read confirmation");
         }
     }

@@ -49,7 +49,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     pub(super) fn reachable(&self, from: u64, to: u64) -> Option<&AnyReplica<M>> {
         let is_cut = self.cut.contains(&(from, to)) || self.cut.contains(&(to, from));
         let host = self.hosts.get(&to)?;
-        let replies = !is_cut && !host.standstill.is_paused;
+        let replies = !is_cut && !host.stall.is_paused;
         host.running.as_ref().filter(|_| replies)
     }
 }

@@ -42,7 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if !self.step_until(is_told)? {
             return Ok(());
         }
-        self.silence(first);
+        self.drop_messages_from(first);
         self.start(first);
         let is_in_contact = |world: &Self| {
             let third = world.hosts[&third].running.as_ref();
@@ -50,7 +50,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             heard == Some(ReplicaId(first)) && world.claims_leadership(first)
         };
         let is_led = self.step_until(is_in_contact)?;
-        self.silence(first);
+        self.drop_messages_from(first);
         let running = self.hosts[&third].running.as_ref();
         let has_all = running.is_none_or(|replica| replica.progress().last >= committed);
         if !is_led || has_all {
@@ -73,7 +73,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Kills a replica and drops its in-flight messages. Otherwise, those messages could deliver
     /// the missing entries to the restored member.
-    fn silence(&mut self, id: u64) {
+    fn drop_messages_from(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
         let is_its =
             |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.0 == id);

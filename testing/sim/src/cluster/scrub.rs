@@ -50,7 +50,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.give(id, EngineInput::Scrubbed(finding));
             // A durable state machine may persist its state only after further commands.
             if self.clients.open.is_empty() {
-                self.ask_for_command(self.leader().unwrap_or(id));
+                self.request_command(self.leader().unwrap_or(id));
             }
             let next_scan = self.now + self.random.between(MILLI, 100 * MILLI);
             while self.now < next_scan {

@@ -25,7 +25,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (before, data_loss) = (self.clients.counts, self.data_loss.clone());
         for _ in 0..COMMANDS {
             let id = self.random.pick(&members);
-            self.ask_for_command(id);
+            self.request_command(id);
             let after = self.random.below(5 * MILLI);
             self.pass(after)?;
         }
@@ -62,7 +62,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         };
         let began = self.now;
-        self.ask_for_command(leader);
+        self.request_command(leader);
         self.pass(100 * MILLI)?;
         let earlier = self.checks.newest_time();
         for host in self.hosts.values_mut() {
@@ -71,7 +71,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.hand_over(leader);
         self.pass(SECOND)?;
         for id in self.members() {
-            self.ask_for_command(id);
+            self.request_command(id);
         }
         self.pass(SECOND)?;
         let passed = self.now - began;

@@ -53,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn slow_down_links(&mut self) -> Limits {
-        let limits = self.links.insert(Links::draw(&mut self.random)).limits;
+        let limits = self.links.insert(Links::generate(&mut self.random)).limits;
         self.log_event(format!("the links slow down: {limits:?}"));
         self.reach(Fault::SlowLinks.name());
         limits

@@ -29,12 +29,8 @@ impl Stall {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn standstill(&mut self, id: u64) -> &mut Stall {
-        &mut self
-            .hosts
-            .get_mut(&id)
-            .expect("replica should exist")
-            .standstill
+    pub(super) fn stall(&mut self, id: u64) -> &mut Stall {
+        &mut self.hosts.get_mut(&id).expect("replica should exist").stall
     }
 
     /// Returns the event if it can run now, and defers it otherwise.
@@ -48,10 +44,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(host) = self.hosts.get_mut(&id) else {
             return Some(due);
         };
-        if !host.standstill.holds_up(&due) {
+        if !host.stall.holds_up(&due) {
             return Some(due);
         }
-        host.standstill.waiting.push(due);
+        host.stall.waiting.push(due);
         None
     }
 
@@ -61,11 +57,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        let standstill = mem::take(&mut host.standstill);
-        if standstill.is_paused {
+        let stall = mem::take(&mut host.stall);
+        if stall.is_paused {
             self.checks.goes_on(id, self.now);
         }
-        for due in standstill.waiting {
+        for due in stall.waiting {
             let after = self.random.below(2 * MILLI);
             self.at(after, due);
         }

@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         );
         host.busy.clear();
         host.wake_at = None;
-        host.standstill = Stall::default();
+        host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);

@@ -29,7 +29,8 @@ struct Candidate<M: RawStateMachine<Response: Debug>> {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn campaign_with_two_directories(&mut self) -> Result<(), Violation> {
-        let is_allowed = self.faults.allows(Fault::Twin) && !self.faults.allows(Fault::Move);
+        let is_allowed =
+            self.faults.allows(Fault::ClonedDirectory) && !self.faults.allows(Fault::Move);
         let Some(leader) = self.leader_of_full_voters()?.filter(|_| is_allowed) else {
             return Ok(());
         };

@@ -66,7 +66,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             |world: &Self| world.reached.get("write blocked by a full disk").copied();
         let before = blocked_writes(self);
         for _ in 0..300 {
-            self.ask_for_command(leader);
+            self.request_command(leader);
             self.step_until(|world| world.clients.open.is_empty())?;
             if blocked_writes(self) != before {
                 return Ok(true);

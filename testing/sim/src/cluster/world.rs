@@ -21,10 +21,11 @@ use super::any_replica::AnyReplica;
 use super::calls::Call;
 use super::checks::{Checks, Durable, Step};
 use super::clients::{Clients, sessions_max};
+use super::cloned_replica::ClonedReplica;
 use super::conditions::Change;
 use super::disk::SimDisk;
 use super::disk_faults::{Disks, Layout, may_be_foreign};
-use super::environment::{Environment, draw_timing};
+use super::environment::{Environment, generate_timing};
 use super::fault::{Fault, Faults};
 use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
@@ -39,9 +40,8 @@ use super::replica::{Part, Setup};
 use super::simulation::Options;
 use super::stall::Stall;
 use super::transfers::Handover;
-use super::twin::Twin;
 use super::upgrade::Binary;
-use crate::clock::{Clock, MICRO, MILLI, SECOND, draw_drift, leases};
+use crate::clock::{Clock, MICRO, MILLI, SECOND, generate_drift, leases};
 use crate::journal::Journal;
 use crate::random::Random;
 use crate::report::Violation;
@@ -117,7 +117,7 @@ pub(super) enum SimEvent {
     /// The next replica of a rolling upgrade restarts.
     Upgrade,
     /// The clone of a replica runs its timers.
-    Twin,
+    RunClone,
     /// The cluster is partitioned during this leader's membership change.
     TearChange(u64),
     /// The partition that was injected during a membership change ends. The fields hold the leader
@@ -155,7 +155,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) is_slow: bool,
     /// Whether messages to it are delayed.
     pub(super) is_far: bool,
-    pub(super) standstill: Stall,
+    pub(super) stall: Stall,
     pub(super) is_gone: bool,
     /// The arrival time of the last message.
     pub(super) heard: u64,
@@ -197,7 +197,7 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) data_loss: Option<DataLoss>,
     /// The state of the disk-fault mode, if it is enabled.
     pub(super) disks: Option<Disks>,
-    pub(super) twin: Option<Twin<M>>,
+    pub(super) cloned: Option<ClonedReplica<M>>,
     /// The replicas that received a forged removal notice.
     pub(super) got_forged_removal: BTreeSet<u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
@@ -244,12 +244,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         };
         let layout = options
             .disks
-            .then(|| Layout::draw(options.replicas, &mut random));
+            .then(|| Layout::generate(options.replicas, &mut random));
         let replicas = layout.map_or(replicas, Layout::initial_members);
         let stored_every = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(options.disks)..]);
         let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
-        let timing = draw_timing(&mut random);
-        let drift = draw_drift(&mut random);
+        let timing = generate_timing(&mut random);
+        let drift = generate_drift(&mut random);
         let leases = random.chance(300).then(|| leases(drift));
         let sessions_max = sessions_max(&mut random);
         let ledger = SharedLedger::default();
@@ -258,7 +258,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let mut other = Random::new(seed ^ WITNESSES_SEED);
         let mut witnesses = other.chance(250).then_some(other);
         let initial_members = initial_members(replicas, witnesses.as_mut());
-        let mut environment = Environment::draw(&mut Random::new(seed ^ ENVIRONMENT_SEED));
+        let mut environment = Environment::generate(&mut Random::new(seed ^ ENVIRONMENT_SEED));
         let mut faults = options.faults.some(&mut Random::new(!seed));
         if environment.is_symmetric {
             faults.0.retain(|fault| *fault == Fault::AllLosePower);
@@ -295,7 +295,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             endangered_change: 0,
             data_loss: None,
             disks: layout.map(Disks::new),
-            twin: None,
+            cloned: None,
             got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
             witnesses,
@@ -444,7 +444,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Crashed { id, peer } => {
                 self.give(id, EngineInput::Raft(Input::Crashed(ReplicaId(peer))))
             }
-            SimEvent::Query => self.ask(),
+            SimEvent::Query => self.send_request(),
             SimEvent::Fault => self.next_fault(),
             SimEvent::Interrupt(id) => self.interrupt(id),
             SimEvent::Start(id) => self.start(id),
@@ -453,14 +453,14 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Strand(id) => self.strand(id),
             SimEvent::CutOff(id) => self.cut_off(id),
             SimEvent::ReadOn { id, until } => self.read_on(id, until),
-            SimEvent::Rush(id) => self.ask_of(id),
+            SimEvent::Rush(id) => self.send_request_to(id),
             SimEvent::Repair(id) => self.repair(id),
             SimEvent::Stop { id, start } => self.stop(id, start),
             SimEvent::Operate => self.operate(),
             SimEvent::EndOfPause(id) => self.end_of_pause(id),
             SimEvent::RunLeaderTasks => self.run_leader_tasks(),
             SimEvent::Upgrade => self.continue_upgrade(),
-            SimEvent::Twin => self.run_twin(),
+            SimEvent::RunClone => self.run_clone(),
             SimEvent::TearChange(leader) => self.tear_change(leader),
             SimEvent::EndOfTear { leader, committed } => self.end_of_tear(leader, committed),
         }
@@ -588,12 +588,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             start: 0,
             busy: BTreeSet::new(),
             wake_at: None,
-            clock: Clock::draw(self.drift, random),
+            clock: Clock::generate(self.drift, random),
             wall_offset: 0,
             read_round: 0,
             is_slow: false,
             is_far: false,
-            standstill: Stall::default(),
+            stall: Stall::default(),
             is_gone: false,
             heard: 0,
             last_error: String::new(),
@@ -602,7 +602,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     }
 
     /// Decides randomly whether the next replica is a witness.
-    pub(super) fn draws_witness(&mut self) -> bool {
+    pub(super) fn is_next_a_witness(&mut self) -> bool {
         let random = self.witnesses.as_mut();
         random.is_some_and(|random| random.chance(400))
     }
@@ -913,7 +913,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    fn ask(&mut self) {
+    fn send_request(&mut self) {
         if !self.injects_faults {
             return;
         }
@@ -924,7 +924,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         if !ids.is_empty() {
             let id = self.random.pick(&ids);
             if self.is_commit_overdue() {
-                self.ask_for_command(
+                self.request_command(
                     self.leader()
                         .filter(|leader| ids.contains(leader))
                         .unwrap_or(id),
@@ -932,7 +932,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             } else if self.random.chance(50) {
                 self.read_stale(id);
             } else {
-                self.ask_of(id);
+                self.send_request_to(id);
             }
         }
         let pause_max = self
@@ -953,16 +953,16 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     }
 
     /// Sends a random client request to this replica, if it is running.
-    pub(super) fn ask_of(&mut self, id: u64) {
+    pub(super) fn send_request_to(&mut self, id: u64) {
         if let Some(call) = self.call(id) {
             let input = self
                 .clients
-                .ask(&mut self.random, call, &mut *self.workload);
+                .send_request(&mut self.random, call, &mut *self.workload);
             self.give(id, input);
         }
     }
 
-    pub(super) fn ask_for_command(&mut self, id: u64) {
+    pub(super) fn request_command(&mut self, id: u64) {
         if let Some(call) = self.call(id) {
             self.give_command(call);
         }
@@ -971,7 +971,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
     pub(super) fn give_command(&mut self, call: Call) {
         let input = self
             .clients
-            .ask_for_command(&mut self.random, call, &mut *self.workload);
+            .request_command(&mut self.random, call, &mut *self.workload);
         self.give(call.incarnation.id, input);
     }
 

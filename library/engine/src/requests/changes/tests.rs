@@ -74,11 +74,11 @@ impl SingleReplica {
 
     /// Runs one round of the engine's handling of membership changes.
     fn work(&mut self) {
-        let answers = self.ask();
+        let answers = self.send_request();
         self.receive(answers);
     }
 
-    fn ask(&mut self) -> Vec<(u64, Rejection)> {
+    fn send_request(&mut self) -> Vec<(u64, Rejection)> {
         self.changes
             .send(self.now, &mut self.raft, &mut self.numbers);
         self.raft.outputs(self.now).rejected
@@ -106,7 +106,7 @@ fn blocked_change_times_out_as_under_way() {
             !pending.is_ready(),
             "the change should be retried until the deadline"
         );
-        let answers = alone.ask();
+        let answers = alone.send_request();
         alone.now.monotonic += SECOND / 3;
         alone.receive(Vec::new());
         alone.receive(answers);

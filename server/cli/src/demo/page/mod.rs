@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::DemoError;
 use super::controls::{Action, ActionResult};
-use super::replicas::{COUNT, SEATS, State};
+use super::replicas::{COUNT, SLOTS, State};
 use super::watch::{DemoState, lock};
 use crate::client::Connection;
 use crate::page::{ClusterSubscription, follow};
@@ -91,7 +91,7 @@ fn show_processes(stage: &DemoState, frame: &mut Frame) {
     frame.events.append(&mut lock(&stage.user_events));
     let mut replicas = stage.replicas();
     for replica in &mut frame.replicas {
-        let Some(which) = seat(&replica.name) else {
+        let Some(which) = slot(&replica.name) else {
             continue;
         };
         replica.condition = match (replicas.state(which), replica.condition) {
@@ -108,16 +108,16 @@ fn show_processes(stage: &DemoState, frame: &mut Frame) {
         .retain(|replica| replica.part != MemberRole::None || replica.condition != Condition::Down);
 }
 
-fn seat(name: &str) -> Option<usize> {
+fn slot(name: &str) -> Option<usize> {
     let number: usize = name.parse().ok()?;
-    (1..=SEATS).contains(&number).then(|| number - 1)
+    (1..=SLOTS).contains(&number).then(|| number - 1)
 }
 
 fn router(stage: &Arc<DemoState>, group: Arc<ClusterSubscription>, address: SocketAddr) -> Router {
     let about = About {
         mode: Mode::Demo,
         endpoints: endpoints(stage),
-        seats: SEATS,
+        seats: SLOTS,
     };
     let frames = move || async move { events(group.watch().await) };
     let own = Router::new()
@@ -140,7 +140,7 @@ async fn act(
             zh: "演示还在进行，结束后就轮到您；加上 --no-tour 则立即开始。".into(),
         }));
     }
-    let (deed, replica) = match next_command {
+    let (action, replica) = match next_command {
         DashboardRequest::Kill { replica } => (Action::Kill, replica),
         DashboardRequest::Pause { replica } => (Action::Pause, replica),
         DashboardRequest::Resume { replica } => (Action::Resume, replica),
@@ -148,7 +148,7 @@ async fn act(
         DashboardRequest::CutOff { replica } => (Action::CutOff, replica),
         DashboardRequest::Mend { replica } => (Action::Mend, replica),
         DashboardRequest::Replace { replica } => {
-            return answer(match seat(&replica) {
+            return answer(match slot(&replica) {
                 Some(which) => stage.replace(which).await,
                 None => unknown(&replica),
             });
@@ -164,17 +164,17 @@ async fn act(
             };
         }
     };
-    let Some(which) = seat(&replica) else {
+    let Some(which) = slot(&replica) else {
         return answer(unknown(&replica));
     };
     // The election may be over before the action returns, and must appear after its cause.
     let time = now();
-    let done = stage.act(deed, which);
+    let done = stage.act(action, which);
     if let Ok(text) = &done {
         lock(&stage.user_events).push(PageEvent {
             time,
             kind: Kind::Remark,
-            is_cause: matches!(deed, Action::Kill | Action::Pause | Action::CutOff),
+            is_cause: matches!(action, Action::Kill | Action::Pause | Action::CutOff),
             text: text.clone(),
             ..PageEvent::default()
         });
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn replica_names_map_to_slots() {
-        assert!((0..SEATS).all(|which| seat(&name(which)) == Some(which)));
-        assert_eq!([seat("0"), seat("11"), seat("x")], [None; 3]);
+        assert!((0..SLOTS).all(|which| slot(&name(which)) == Some(which)));
+        assert_eq!([slot("0"), slot("11"), slot("x")], [None; 3]);
     }
 }

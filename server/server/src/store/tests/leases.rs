@@ -13,7 +13,12 @@ fn grant(id: i64, ttl: i64) -> Kind {
 }
 
 /// Sends a lease query to the store as if it were the leader.
-fn ask(store: &Store, (term, seconds): (u64, u64), id: i64, keeps_alive: bool) -> LeaseTime {
+fn send_request(
+    store: &Store,
+    (term, seconds): (u64, u64),
+    id: i64,
+    keeps_alive: bool,
+) -> LeaseTime {
     let ids = vec![id];
     let query = LeaderQuery {
         from: ReplicaId(1),
@@ -67,9 +72,9 @@ fn lease_expires_without_keep_alive() {
 
     // The lease is renewed after nine seconds, and then a new leader resets its TTL.
     reader.lead_leases(1, 0);
-    assert_eq!(ask(&driven.store, (1, 9), 7, true).left, 1);
-    assert_eq!(ask(&driven.store, (1, 15), 7, false).left, 4);
-    assert_eq!(ask(&driven.store, (2, 18), 7, false).left, 10);
+    assert_eq!(send_request(&driven.store, (1, 9), 7, true).left, 1);
+    assert_eq!(send_request(&driven.store, (1, 15), 7, false).left, 4);
+    assert_eq!(send_request(&driven.store, (2, 18), 7, false).left, 10);
     reader.lead_leases(2, 20 * SECOND);
     assert_eq!(reader.next_lease_end(), Some(28 * SECOND));
     assert!(reader.take_ended_leases(27 * SECOND, 9).is_empty());
@@ -80,7 +85,7 @@ fn lease_expires_without_keep_alive() {
         let ended = reader.take_ended_leases(28 * SECOND, 9);
         assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
         assert_eq!(reader.next_lease_end(), None);
-        assert!(ask(&driven.store, (2, 28), 7, true).is_ending);
+        assert!(send_request(&driven.store, (2, 28), 7, true).is_ending);
         reader.reschedule_lease(7);
     }
     let revision = reader.revision();
@@ -88,7 +93,10 @@ fn lease_expires_without_keep_alive() {
     assert_eq!(known(&reader), (vec![], vec![]));
     assert_eq!(contents(&reader, 0), Ok(pairs(&[])));
     assert_eq!(reader.revision(), revision + 1);
-    assert_eq!(ask(&driven.store, (2, 29), 7, true), LeaseTime::default());
+    assert_eq!(
+        send_request(&driven.store, (2, 29), 7, true),
+        LeaseTime::default()
+    );
     assert_eq!(driven.apply(bound("a", 7)), Err(Rejection::LeaseNotFound));
     // Expiring a lease that no longer exists is a no-op.
     driven.apply(expire(7)).unwrap();

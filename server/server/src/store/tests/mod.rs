@@ -54,18 +54,18 @@ impl TestStore {
         Self::new(Store::in_memory().expect("in-memory store should not fail"))
     }
 
-    fn apply_only(&mut self, kind: Kind) -> Result<Answer, Rejection> {
+    fn apply_only(&mut self, kind: Kind) -> Result<CommandResponse, Rejection> {
         self.apply_command(encode(kind))
     }
 
     /// Applies a command on behalf of `caller`.
-    fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<Answer, Rejection> {
+    fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<CommandResponse, Rejection> {
         let answer = self.apply_command(encode_for(Some(caller.clone()), kind));
         self.commit();
         answer
     }
 
-    fn apply_command(&mut self, command: Bytes) -> Result<Answer, Rejection> {
+    fn apply_command(&mut self, command: Bytes) -> Result<CommandResponse, Rejection> {
         self.index += 1;
         let position = Position::new(self.index, 1);
         self.store.execute(position, self.time, &command)?.answer()
@@ -78,7 +78,7 @@ impl TestStore {
             .expect("in-memory store should not fail");
     }
 
-    fn apply(&mut self, kind: Kind) -> Result<Answer, Rejection> {
+    fn apply(&mut self, kind: Kind) -> Result<CommandResponse, Rejection> {
         let answer = self.apply_only(kind);
         self.commit();
         answer
@@ -296,7 +296,7 @@ fn operations_see_earlier_writes_but_compares_do_not() {
         ],
         ..TxnRequest::default()
     };
-    let Ok(Answer::Txn(response)) = driven.apply(Kind::Txn(txn)) else {
+    let Ok(CommandResponse::Txn(response)) = driven.apply(Kind::Txn(txn)) else {
         panic!("refused");
     };
     let text = format!("{response:?}");
@@ -463,7 +463,7 @@ fn member_attributes_survive_restart_and_snapshot() {
         TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
     let revision = driven.store.reader().revision();
     let answer = driven.apply(Kind::Attributes(said.clone()));
-    assert_eq!(answer, Ok(Answer::Attributes));
+    assert_eq!(answer, Ok(CommandResponse::Attributes));
     assert_eq!(driven.store.reader().revision(), revision);
     let expected: Attributes = [(7, said)].into();
     let bytes = snapshot_of(&driven);

@@ -35,7 +35,7 @@ fn p59_bump_keeps_keys_and_hides_old_revisions() {
     driven.apply(put("b", "1")).unwrap();
     let before = driven.reader().revision();
     let hash = driven.store.digest();
-    assert_eq!(driven.apply(raise(100)), Ok(Answer::RaiseRevision));
+    assert_eq!(driven.apply(raise(100)), Ok(CommandResponse::RaiseRevision));
 
     let keys = pairs(&[("a", "2"), ("b", "1")]);
     let check = |driven: &TestStore| {

@@ -23,7 +23,7 @@ pub enum Change {
 impl Change {
     async fn make(&self, clients: &[Client]) {
         for client in clients.iter().cycle() {
-            if matches!(self.ask(client).await, Ok(true)) {
+            if matches!(self.send_request(client).await, Ok(true)) {
                 return;
             }
             tokio::time::sleep(POLL).await;
@@ -31,7 +31,7 @@ impl Change {
     }
 
     /// Sends the request once. Returns whether the change is complete.
-    async fn ask(&self, client: &Client) -> Result<bool, Status> {
+    async fn send_request(&self, client: &Client) -> Result<bool, Status> {
         match self {
             Self::Add(peer) => {
                 client.add_member(peer).await?;
@@ -46,7 +46,7 @@ impl Change {
 
 impl TestCluster {
     /// Requests the change in the background, starting with the server `first`.
-    pub fn ask_for(&self, change: Change, first: usize) -> JoinHandle<()> {
+    pub fn request_change(&self, change: Change, first: usize) -> JoinHandle<()> {
         let mut clients = self.clients.clone();
         clients.rotate_left(first);
         tokio::spawn(async move {

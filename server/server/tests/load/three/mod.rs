@@ -144,11 +144,11 @@ impl TestCluster {
     pub async fn until<T>(
         &mut self,
         what: &str,
-        mut ask: impl AsyncFnMut(&Self) -> Option<T>,
+        mut send_request: impl AsyncFnMut(&Self) -> Option<T>,
     ) -> T {
         let started_at = Instant::now();
         loop {
-            if let Some(answer) = ask(self).await {
+            if let Some(answer) = send_request(self).await {
                 return answer;
             }
             let states = self.states();
@@ -194,9 +194,9 @@ impl TestCluster {
         // take effect.
         let (mut found, mut revision) = (Vec::new(), None);
         for &which in members {
-            let ask =
+            let send_request =
                 async |three: &Self| three.clients[which].get_all(PREFIX, revision).await.ok();
-            let (at, keys) = self.until("all keys", ask).await;
+            let (at, keys) = self.until("all keys", send_request).await;
             revision = Some(at);
             found.push(keys);
         }

@@ -101,7 +101,7 @@ impl Listener {
     /// Creates a watch and returns the first response.
     pub async fn watch(&mut self, request: WatchCreateRequest) -> Option<WatchResponse> {
         let create = RequestUnion::CreateRequest(request.clone());
-        self.watches.ask(create).await;
+        self.watches.send_request(create).await;
         let created = loop {
             let answer = next(&mut self.watches).await?;
             if answer.created {
@@ -135,7 +135,9 @@ impl Listener {
             return;
         }
         let request = WatchCancelRequest { watch_id };
-        self.watches.ask(RequestUnion::CancelRequest(request)).await;
+        self.watches
+            .send_request(RequestUnion::CancelRequest(request))
+            .await;
         let is_open = |watch: &ReceivedEvents| watch.id == watch_id && watch.is_open;
         while self.received.iter().any(is_open) {
             let Some(answer) = next(&mut self.watches).await else {

@@ -75,7 +75,7 @@ pub(super) struct Checks {
     /// single data directory for each replica.
     has_disk_faults: bool,
     /// Whether a clone of a replica has run.
-    has_twin: bool,
+    has_clone: bool,
     /// Coverage counters. They do not check anything.
     coverage_points: CoveragePoints,
     steps: u64,
@@ -135,8 +135,8 @@ impl Checks {
 
     /// Records that a clone of a replica has started. Leaders then receive messages from both the
     /// original and the clone, and reset the replica's progress whenever the sender changes.
-    pub(super) fn begin_twin(&mut self) {
-        self.has_twin = true;
+    pub(super) fn begin_clone(&mut self) {
+        self.has_clone = true;
     }
 
     /// Records that a replica's disk was wiped or corrupted.
@@ -256,7 +256,7 @@ impl Checks {
         }
         self.changes
             .stepped(step, &known.logical, &self.committed)?;
-        if !self.has_twin && !self.has_disk_faults {
+        if !self.has_clone && !self.has_disk_faults {
             self.leading.stepped(step, known)?;
         }
         self.coverage_points.stepped(step);

@@ -63,7 +63,7 @@ impl DiskFault {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn draw_disk_fault(&mut self) -> DiskFault {
+    pub(super) fn generate_disk_fault(&mut self) -> DiskFault {
         // Corruption has the most variants, because it can affect any file.
         if self.random.chance(300) {
             DiskFault::Corruption

@@ -41,7 +41,7 @@ enum Origin {
 }
 
 impl Layout {
-    pub(in crate::cluster) fn draw(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
+    pub(in crate::cluster) fn generate(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
         Self {
             origin: random.pick(&[Origin::Bootstrapped, Origin::Grown, Origin::Recovered]),
             is_restored: random.chance(400),

@@ -151,10 +151,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.disturb(id)?;
         }
         // The same fault on several members is the likeliest way to start a second cluster.
-        let common = self.random.chance(300).then(|| self.draw_disk_fault());
+        let common = self.random.chance(300).then(|| self.generate_disk_fault());
         let mut injected = 0;
         for id in ids {
-            let fault = common.unwrap_or_else(|| self.draw_disk_fault());
+            let fault = common.unwrap_or_else(|| self.generate_disk_fault());
             injected += usize::from(self.inject_disk_fault(fault, id));
             let pause = self.random.pick(&[0, 0, 100 * MILLI, 2 * SECOND]);
             self.pass(pause)?;

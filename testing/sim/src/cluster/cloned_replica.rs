@@ -23,7 +23,7 @@ use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 
 /// A replica that runs on a cloned disk.
-pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
+pub(super) struct ClonedReplica<M: RawStateMachine<Response: Debug>> {
     running: AnyReplica<M>,
     clock: Clock,
     until: u64,
@@ -31,8 +31,8 @@ pub(super) struct Twin<M: RawStateMachine<Response: Debug>> {
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Clones this replica's disk and starts the clone. Only one clone runs at a time.
-    pub(super) fn start_twin(&mut self, id: u64) {
-        if self.twin.is_some() {
+    pub(super) fn start_clone(&mut self, id: u64) {
+        if self.cloned.is_some() {
             return;
         }
         let (seed, until) = (
@@ -50,22 +50,22 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Step::Opened((running, _)) = self.new_node(id, &disk).advance(&clone) else {
             return;
         };
-        self.checks.begin_twin();
-        self.twin = Some(Twin {
+        self.checks.begin_clone();
+        self.cloned = Some(ClonedReplica {
             running,
             clock,
             until,
         });
-        self.at(MILLI, SimEvent::Twin);
+        self.at(MILLI, SimEvent::RunClone);
         if self.data_loss.is_none() && !self.may_lose_contact() && self.random.chance(500) {
-            self.let_copy_ask(id);
+            self.request_readmission_from_clone(id);
         }
     }
 
     /// Sends a re-admission request from the clone. The cluster grants the request only if the
     /// original replica has been unreachable for a long time. In that case, the original replica is
     /// demoted, and it is promoted again once it is reachable.
-    fn let_copy_ask(&mut self, id: u64) {
+    fn request_readmission_from_clone(&mut self, id: u64) {
         if let Some(by) = self.other_member(id) {
             self.reach("clone requested re-admission");
             let copy = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
@@ -79,10 +79,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_voter = |id: &u64| self.checks.members().is_voter(ReplicaId(*id));
         let follows = |id: &u64| is_voter(id) && self.leader() != Some(*id);
         let original = self.members().into_iter().find(follows);
-        let Some(id) = original.filter(|_| self.faults.allows(Fault::Twin)) else {
+        let Some(id) = original.filter(|_| self.faults.allows(Fault::ClonedDirectory)) else {
             return Ok(());
         };
-        self.let_copy_ask(id);
+        self.request_readmission_from_clone(id);
         let votes = |world: &Self| world.checks.members().is_voter(ReplicaId(id));
         self.step_until(|world| world.changes.is_empty() || !votes(world))?;
         if !votes(self) {
@@ -93,22 +93,22 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Runs the clone's timers. The clone receives no messages, so it only sends vote requests.
-    pub(super) fn run_twin(&mut self) {
-        let Some(twin) = self.twin.as_mut().filter(|_| self.injects_faults) else {
-            self.twin = None;
+    pub(super) fn run_clone(&mut self) {
+        let Some(cloned) = self.cloned.as_mut().filter(|_| self.injects_faults) else {
+            self.cloned = None;
             return;
         };
         let now = Now {
-            monotonic: twin.clock.shows(self.now),
+            monotonic: cloned.clock.shows(self.now),
             wall: self.now,
         };
-        twin.running.wake();
-        let output = twin.running.run(Part::Core, now, &mut self.random);
-        let wake = twin
+        cloned.running.wake();
+        let output = cloned.running.run(Part::Core, now, &mut self.random);
+        let wake = cloned
             .running
             .deadline()
-            .and_then(|deadline| twin.clock.reaches(deadline));
-        let wake = wake.filter(|wake| *wake <= twin.until);
+            .and_then(|deadline| cloned.clock.reaches(deadline));
+        let wake = wake.filter(|wake| *wake <= cloned.until);
         let messages = output.map(|output| output.messages).unwrap_or_default();
         if messages
             .iter()
@@ -116,14 +116,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         {
             self.reach("clone requested votes");
         }
-        let sender = self.twin.as_ref().map(|twin| &twin.running);
+        let sender = self.cloned.as_ref().map(|cloned| &cloned.running);
         for (to, message) in sender.map_or(Vec::new(), |it| self.route(it, messages)) {
             self.send(to, message);
         }
         if let Some(wake) = wake {
-            self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::Twin)
+            self.at(wake.saturating_sub(self.now).max(MILLI), SimEvent::RunClone)
         } else {
-            self.twin = None
+            self.cloned = None
         }
     }
 }

@@ -158,10 +158,10 @@ fn names_successor(status: &StatusResponse, old_leader: u64) -> bool {
     status.leader != 0 && status.leader != old_leader
 }
 
-async fn until<T>(what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
+async fn until<T>(what: &str, send_request: impl AsyncFn() -> Option<T>) -> T {
     let started_at = Instant::now();
     loop {
-        if let Some(answer) = ask().await {
+        if let Some(answer) = send_request().await {
             return answer;
         }
         assert!(

@@ -1,6 +1,6 @@
 """Tests leader failover with 64 clients that use the two followers and never retry.
 
-Usage: `survivors.py jobs|logs [ROUNDS]`
+Usage: `failover.py jobs|logs [ROUNDS]`
 
 The leader fails in four ways. No request may fail, and each job or line must be stored
 exactly once, in the order in which its client sent it. Each replica runs in a network
