@@ -368,7 +368,8 @@ impl Message {
     /// Returns the delivery class of this message.
     pub fn class(&self) -> Class {
         match &self.body {
-            Body::AppendEntries(_) | Body::Forward(_) => Class::Bulk,
+            // Entries that arrived after `Stopped` would make the follower support its sender again.
+            Body::AppendEntries(_) | Body::Forward(_) | Body::Stopped => Class::Bulk,
             Body::InstallSnapshot(_) => Class::Snapshot,
             _ => Class::Urgent,
         }

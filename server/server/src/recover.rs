@@ -28,7 +28,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     pub accept_data_loss: bool,
     /// List the corrupt records in the store, and remove them in the recovery. A key whose newest
-    /// record is removed reverts to its previous state.
+    /// record is removed reverts to an earlier state or disappears.
     #[arg(long)]
     pub salvage: bool,
     /// The revision bump.

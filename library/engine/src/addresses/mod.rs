@@ -77,6 +77,10 @@ impl AddressBook {
         self.peers.get(&id)?.route()
     }
 
+    pub(crate) fn confirmed(&self, id: ReplicaId) -> Option<&str> {
+        Some(self.peers.get(&id)?.confirmed()?)
+    }
+
     pub(crate) fn routes(&self) -> impl Iterator<Item = (ReplicaId, &Arc<str>)> {
         let peers = self.peers.iter();
         peers.filter_map(|(id, peer)| Some((*id, peer.route()?)))

@@ -43,6 +43,8 @@ pub(super) struct Peer {
     /// The previously recorded address. The replica may not have moved yet, or the new address may
     /// be wrong, and correcting it requires a quorum.
     former: Option<Candidate>,
+    /// The address of the replica's last reply.
+    last_confirmed: Option<Arc<str>>,
     /// The time of the replica's last ping.
     pub(super) last_contact: u64,
 }
@@ -57,10 +59,15 @@ impl Peer {
         Some(&self.candidates().find(|it| it.is_confirmed())?.address)
     }
 
-    /// Returns the address to send messages to.
+    /// Returns the address to send messages to. If all have failed, that is the one that last
+    /// worked, because a single lost ping or a full queue makes an address fail.
     pub(super) fn route(&self) -> Option<&Arc<str>> {
-        let preferred = || Some(&self.candidates().next()?.address);
-        self.confirmed().or_else(preferred)
+        let preferred = self.candidates().next()?;
+        let last = self
+            .last_confirmed
+            .as_ref()
+            .filter(|_| preferred.state == State::Failed);
+        self.confirmed().or(last).or(Some(&preferred.address))
     }
 
     /// Stores the address from the membership.
@@ -80,7 +87,7 @@ impl Peer {
     /// Keeps only the current route, over which a removed member learns of its removal.
     pub(super) fn remove_from_members(&mut self) {
         self.reported = self.route().map(|address| Candidate::new(address));
-        (self.recorded, self.former) = (None, None);
+        (self.recorded, self.former, self.last_confirmed) = (None, None, None);
     }
 
     /// Stores a reported address, unless the previous one still works. Returns whether it is new.
@@ -97,6 +104,7 @@ impl Peer {
     pub(super) fn confirm(&mut self, address: &str) {
         if let Some(candidate) = self.candidate(address) {
             (candidate.state, candidate.waiting_since) = (State::Confirmed, None);
+            self.last_confirmed = Some(candidate.address.clone());
         }
         // The other candidates are no longer tested, so their state would become outdated.
         if self.recorded() == Some(address) {

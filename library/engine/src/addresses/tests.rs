@@ -115,6 +115,14 @@ fn moved_members_find_each_other_through_a_third() {
 }
 
 #[test]
+fn lost_message_does_not_revert_to_a_dead_address() {
+    let mut network = Network::with(&[(1, "a"), (2, "x")]);
+    let now = network.now;
+    network.book("a").handle_unreachable(now, ReplicaId(2));
+    assert_eq!(network.route("a", 2), Some("x"));
+}
+
+#[test]
 fn wrong_address_does_not_replace_a_working_one() {
     let mut network = Network::with(&MEMBERS);
     let (now, wrong) = (network.now, members(&[(1, "a"), (2, "wrong")]));

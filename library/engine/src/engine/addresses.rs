@@ -19,7 +19,9 @@ use crate::{after, is_due};
 /// The time for which a warning about a peer is not repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of warnings per interval.
-const WARNINGS_MAX: usize = 32;
+const WARNINGS_MAX: usize = 16;
+/// The number of missing members above which a ping is invalid.
+const MISSING_MAX: usize = 1024;
 
 impl<M: RawStateMachine> Engine<M> {
     /// Sets the address that this replica advertises instead of its recorded one, and the members
@@ -69,23 +71,43 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     pub(super) fn handle_ping(&mut self, now: Now, message: &Message, ping: &Ping) {
-        if !is_valid(&ping.source) || !is_valid(&ping.target) {
+        if !is_valid(&ping.source) || !is_valid(&ping.target) || ping.missing.len() > MISSING_MAX {
             return;
         }
-        let found = if let Some(reason) = self.cluster_mismatch(message) {
+        if let Some(reason) = self.cluster_mismatch(message) {
             if message.to == self.raft.config().id {
                 self.outputs.foreign_peers.push(ping.source.clone());
             }
-            self.warn_about_peer(now, message.from, &ping.source, &reason);
-            Vec::new()
-        } else {
-            self.addresses
-                .handle_ping(now.monotonic, message.from, ping)
-        };
-        let pong = Body::Pong(Box::new(ping.clone()), found);
-        self.outputs
-            .messages
-            .push(self.raft.message(message.from, pong));
+            // Each new source costs the transport a connection, so they share the warnings' limit.
+            if self.warn_about_peer(now, message.from, &ping.source, &reason) {
+                self.send_pong(message.from, ping.clone(), Vec::new());
+            }
+            return;
+        }
+        let found = self
+            .addresses
+            .handle_ping(now.monotonic, message.from, ping);
+        // The sender's own address is wrong if a wrong one was recorded for it.
+        let confirmed = self.addresses.confirmed(message.from);
+        if let Some(source) = confirmed
+            .filter(|at| **at != ping.source)
+            .map(str::to_owned)
+        {
+            self.send_pong(
+                message.from,
+                Ping {
+                    source,
+                    ..ping.clone()
+                },
+                found.clone(),
+            );
+        }
+        self.send_pong(message.from, ping.clone(), found);
+    }
+
+    fn send_pong(&mut self, to: ReplicaId, ping: Ping, found: Vec<(ReplicaId, String)>) {
+        let pong = self.raft.message(to, Body::Pong(Box::new(ping), found));
+        self.outputs.messages.push(pong);
     }
 
     pub(super) fn handle_pong(
@@ -124,6 +146,14 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
+    /// Returns whether a message is meant for another replica, cluster or instance.
+    pub(super) fn is_misdirected(&self, message: &Message) -> bool {
+        let config = self.raft.config();
+        let instances = self.raft.instance().zip(message.instance);
+        (message.cluster, message.to) != (config.cluster, config.id)
+            || instances.is_some_and(|(own, other)| own != other)
+    }
+
     fn cluster_mismatch(&self, message: &Message) -> Option<String> {
         let (ours, theirs) = (self.raft.config().cluster, message.cluster);
         (ours != theirs).then(|| {
@@ -135,14 +165,16 @@ impl<M: RawStateMachine> Engine<M> {
         })
     }
 
-    fn warn_about_peer(&mut self, now: Now, id: ReplicaId, address: &str, reason: &str) {
+    /// Reports a misconfigured peer once per interval. Returns `false` if there are too many.
+    fn warn_about_peer(&mut self, now: Now, id: ReplicaId, address: &str, reason: &str) -> bool {
         let text = format!("cannot use replica {id} at {address}: {reason}");
         let warnings = &mut self.peer_warnings;
         warnings.retain(|_, expires_at| now.monotonic < *expires_at);
         if warnings.len() < WARNINGS_MAX && !warnings.contains_key(&text) {
             warnings.insert(text.clone(), after(now, WARNING_INTERVAL));
-            self.events.add(Event::Warning(text));
+            self.events.add(Event::Warning(text.clone()));
         }
+        warnings.contains_key(&text)
     }
 
     /// Proposes to record the addresses of the members that have moved.
@@ -161,5 +193,87 @@ impl<M: RawStateMachine> Engine<M> {
             answer,
         };
         self.change_members(now, request);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::EngineInput;
+    use crate::tests::{START, engine, heartbeat};
+
+    const ELECTION: Duration = Duration::from_secs(1);
+
+    fn ping(source: &str) -> Box<Ping> {
+        Box::new(Ping {
+            source: source.into(),
+            target: "a".into(),
+            missing: Vec::new(),
+        })
+    }
+
+    /// Returns the addresses to which a replica replies.
+    fn replies(messages: impl IntoIterator<Item = Message>) -> Vec<String> {
+        let mut engine = engine(ELECTION);
+        engine.configure_addresses(START, None, &[Member::voter(2, "b")]);
+        for message in messages {
+            engine.step(START, EngineInput::message(message.into()));
+        }
+        let messages = engine.take_outputs(START).messages.into_iter();
+        let pongs = messages.filter(|message| matches!(message.body, Body::Pong(..)));
+        pongs
+            .map(|pong| engine.destination(&pong).unwrap().into())
+            .collect()
+    }
+
+    #[test]
+    fn replies_to_other_clusters_are_limited() {
+        let foreign = |port: u32| Message {
+            cluster: !heartbeat().cluster,
+            body: Body::Ping(ping(&format!("host:{port}"))),
+            ..heartbeat()
+        };
+        assert_eq!(replies((0..100).map(foreign)).len(), WARNINGS_MAX);
+    }
+
+    #[test]
+    fn peer_with_a_wrong_own_address_receives_a_reply() {
+        let mut own = ping("a");
+        own.target = "b".into();
+        let bodies = [Body::Pong(own, Vec::new()), Body::Ping(ping("wrong"))];
+        let messages = bodies.map(|body| Message {
+            body,
+            ..heartbeat()
+        });
+        assert_eq!(replies(messages), ["b", "wrong"]);
+    }
+
+    #[test]
+    fn leader_of_another_cluster_does_not_set_the_time() {
+        let mut engine = engine(ELECTION);
+        engine.step(START, EngineInput::message(heartbeat().into()));
+        let before = engine.time_ahead();
+        let append = little_raft_core::message::AppendEntries {
+            stamp: Default::default(),
+            prev: Default::default(),
+            committed: 0,
+            compact_to: 0,
+            entries: [].into(),
+            time: 1 << 62,
+            acknowledged: None,
+        };
+        let (cluster, body) = (!heartbeat().cluster, Body::AppendEntries(append));
+        engine.step(
+            START,
+            EngineInput::message(
+                Message {
+                    cluster,
+                    body,
+                    ..heartbeat()
+                }
+                .into(),
+            ),
+        );
+        assert_eq!(engine.time_ahead(), before);
     }
 }

@@ -326,6 +326,10 @@ impl<M: RawStateMachine> Engine<M> {
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
+        // The core ignores and reports such a message, so nothing else may act on it.
+        if self.is_misdirected(&message) {
+            return self.raft.step(now, Input::Message(message));
+        }
         let reply = match &message.body {
             Body::AppendEntriesReply(reply) => Some(reply.clone()),
             _ => None,
