@@ -55,18 +55,19 @@ pub fn check_running_replicas_are_repaired(
     cluster.moment();
 }
 
-/// Starts a replica with a corrupt `state_file` before its peers. Its `health` endpoint must report
-/// the wait, and must succeed once the peers are up.
+/// Starts a replica with a corrupt log before its peers, one of which has a corrupt `state_file`. Its
+/// `health` endpoint must report the wait, and must succeed once the peers are up.
 pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, health: &str) {
     let cluster = Archived::new(binary, 3);
     let replicas = cluster.start(&[]);
-    eventually(|| ensure(cluster.path("1.member").exists(), "no member file".into()));
+    for (id, replica) in (1..).zip(&replicas) {
+        let has_member_file = || cluster.path(&format!("{id}.member")).exists();
+        eventually(|| ensure(has_member_file() && replica.call(health, "").0 == 200, replica.log()));
+    }
     drop(replicas);
-    fs::write(
-        cluster.path("1/state").join(state_file),
-        "not what was written",
-    )
-    .unwrap();
+    for file in [cluster.path("1/manifest"), cluster.path("2/state").join(state_file)] {
+        fs::write(file, "not what was written").unwrap();
+    }
 
     let first = cluster.serve_one(1, &[]);
     let (status, reason) = first.call(health, "");
