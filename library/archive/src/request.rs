@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use little_raft::internals::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
@@ -61,7 +62,7 @@ impl Timeouts {
         request: impl Fn() -> F,
         retrying: impl Fn(&str),
     ) -> Result<T, String> {
-        let (mut failed_at, mut backoff) = (None, BACKOFF_MIN);
+        let (mut failed_at, mut backoff) = (None, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
         loop {
             let attempt = Attempt::new();
             let reason = match attempt.run(request(), self.idle).await {
@@ -73,8 +74,7 @@ impl Timeouts {
                 return Err(reason);
             }
             retrying(&reason);
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            sleep(backoff.advance()).await;
         }
     }
 }

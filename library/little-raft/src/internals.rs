@@ -8,6 +8,7 @@ pub use little_raft_engine::context::{from_unix_nanos, to_unix_nanos};
 pub use little_raft_engine::identity::cluster_id;
 pub use little_raft_engine::stopwatch::Stopwatch;
 
+pub use crate::backoff::Backoff;
 pub use crate::bootstrap::{
     Bootstrap, ClusterCheck, Directory, ForeignPeers, OwnView, Settings, is_token_of,
 };

@@ -92,6 +92,7 @@ pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+mod backoff;
 mod bootstrap;
 mod builder;
 mod builtin;

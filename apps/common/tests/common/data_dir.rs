@@ -62,10 +62,18 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
     let replicas = cluster.start(&[]);
     for (id, replica) in (1..).zip(&replicas) {
         let has_member_file = || cluster.path(&format!("{id}.member")).exists();
-        eventually(|| ensure(has_member_file() && replica.call(health, "").0 == 200, replica.log()));
+        eventually(|| {
+            ensure(
+                has_member_file() && replica.call(health, "").0 == 200,
+                replica.log(),
+            )
+        });
     }
     drop(replicas);
-    for file in [cluster.path("1/manifest"), cluster.path("2/state").join(state_file)] {
+    for file in [
+        cluster.path("1/manifest"),
+        cluster.path("2/state").join(state_file),
+    ] {
         fs::write(file, "not what was written").unwrap();
     }
 

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft::Builder;
-use little_raft::internals::InitialMember;
+use little_raft::internals::{Backoff, InitialMember};
 use little_raft::raw::RawStateMachine;
 use little_raft_tools::restore::Restoration;
 
@@ -19,7 +19,6 @@ use self::agreement::Participant;
 use self::staging::Staging;
 use crate::Archive;
 use crate::error::Result;
-use crate::write::Backoff;
 
 /// The interval at which an unchanged reason for waiting is logged again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,7 +1,6 @@
 //! The archiver. The leader writes the archive on a background thread, so writes to the cluster
 //! never wait for the archive.
 
-mod backoff;
 mod drain;
 mod maintenance;
 pub(crate) mod merge;
@@ -20,11 +19,11 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use little_raft::Replica;
+use little_raft::internals::Backoff;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::backoff::Backoff;
 use self::monitor::Monitor;
 use self::status::Progress;
 pub use self::status::Status;
@@ -242,7 +241,12 @@ impl<M: RawStateMachine> Job<M> {
     /// Writes the archive for as long as this replica is the leader, retrying after errors.
     fn lead(&self) {
         let mut writer = None;
-        let mut backoff = Backoff::for_writer(self.settings.max_lag);
+        // With the default `max_lag` or a larger one, the backoff ranges from 0.5 s to 30 s.
+        let unit = self
+            .settings
+            .max_lag
+            .clamp(Duration::from_millis(10), Duration::from_secs(1));
+        let mut backoff = Backoff::new(unit / 2, unit * 30);
         while self.is_writing() {
             self.progress.leads(cluster_time(&self.replica));
             let wanted = self.progress.wanted();

@@ -10,10 +10,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft::Replica;
+use little_raft::internals::Backoff;
 use little_raft::raw::RawStateMachine;
 
 use super::Job;
-use super::backoff::Backoff;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};
 use super::task::Task;
 use crate::bucket::Bucket;

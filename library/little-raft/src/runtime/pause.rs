@@ -11,6 +11,7 @@ use little_raft_core::Input;
 
 use super::Runtime;
 use super::stop::lock;
+use crate::backoff::Backoff;
 use crate::shared_status::ApplyError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Pause, is_disk_full};
@@ -41,18 +42,20 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 }
 
-/// An exponential backoff between retries. The backoff also logs the error that caused the retries,
-/// and publishes that error in the status.
-pub(super) struct Backoff<M: RawStateMachine> {
+/// Waits between retries, and reports their cause in the log and in the status.
+pub(super) struct ApplyPause<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
-    /// The most recent delay, or `None` if the apply thread is not paused.
-    delay: Option<Duration>,
+    backoff: Backoff,
+    is_paused: bool,
 }
 
-impl<M: RawStateMachine> Backoff<M> {
+impl<M: RawStateMachine> ApplyPause<M> {
     pub(super) fn new(runtime: Arc<Runtime<M>>) -> Self {
-        let delay = None;
-        Self { runtime, delay }
+        Self {
+            runtime,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
+            is_paused: false,
+        }
     }
 
     fn report(&self, is_disk_full: bool, has_other_error: bool) {
@@ -64,7 +67,7 @@ impl<M: RawStateMachine> Backoff<M> {
     }
 }
 
-impl<M: RawStateMachine> Pause for Backoff<M> {
+impl<M: RawStateMachine> Pause for ApplyPause<M> {
     fn wait(&mut self, index: u64, error: &io::Error) -> bool {
         let runtime = &self.runtime;
         let is_disk_full = is_disk_full(error);
@@ -73,20 +76,17 @@ impl<M: RawStateMachine> Pause for Backoff<M> {
             kind: error.kind(),
             message: error.to_string().into(),
         };
-        if self.delay.is_none() {
+        if !std::mem::replace(&mut self.is_paused, true) {
             runtime.observer.warn(error.to_string());
         }
         self.report(is_disk_full, !is_disk_full);
         runtime.status.set_apply_error(Some(error));
-        let delay = self
-            .delay
-            .map_or(BACKOFF_MIN, |previous| BACKOFF_MAX.min(2 * previous));
-        self.delay = Some(delay);
-        !runtime.cancellation.wait(delay)
+        !runtime.cancellation.wait(self.backoff.advance())
     }
 
     fn resume(&mut self) {
-        self.delay = None;
+        self.is_paused = false;
+        self.backoff.reset();
         tracing::info!(id = %self.runtime.status.get().id, "applying has resumed");
         self.report(false, false);
         self.runtime.status.set_apply_error(None);

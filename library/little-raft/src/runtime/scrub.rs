@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use super::Runtime;
+use crate::backoff::Backoff;
 use crate::platform::drop_from_page_cache;
 use crate::repair::Healing;
 
@@ -24,11 +25,14 @@ pub(super) fn run<M: RawStateMachine>(
     scrubber: &mut Scrubber,
     healing: &Healing,
 ) {
-    let (interval, mut backoff) = (healing.options.scrub_interval, BACKOFF_MIN);
+    let max = healing
+        .options
+        .scrub_interval
+        .clamp(BACKOFF_MIN, BACKOFF_MAX);
+    let mut backoff = Backoff::new(BACKOFF_MIN, max);
     scan(runtime, scrubber, healing);
-    while scrubber.is_repairing() && !runtime.cancellation.wait(backoff) {
+    while scrubber.is_repairing() && !runtime.cancellation.wait(backoff.advance()) {
         scan(runtime, scrubber, healing);
-        backoff = (backoff * 2).min(interval).clamp(BACKOFF_MIN, BACKOFF_MAX);
     }
 }
 

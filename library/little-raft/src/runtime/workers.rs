@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use little_raft_core::{Input, SnapshotMeta};
 
-use super::pause::Backoff;
+use super::pause::ApplyPause;
 use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
@@ -87,7 +87,7 @@ pub(super) fn apply<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     markers: Option<&SkipMarkers>,
 ) -> Result<(), StopReason> {
-    applier.retry_with(Backoff::new(runtime.clone()));
+    applier.retry_with(ApplyPause::new(runtime.clone()));
     if let Some(markers) = markers.filter(|markers| markers.is_tracing()) {
         let text = format!("applying is slow because it is traced; delete `{TRACE_FILE}` to stop");
         runtime.observer.warn(text);
