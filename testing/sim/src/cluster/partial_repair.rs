@@ -94,13 +94,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(10 * SECOND)?;
         }
         let before = self.clients.counts.applied;
+        // Growing logs extend the wait, but they may grow forever without a commit.
+        let deadline = self.now + 300 * SECOND;
         let (mut since, mut length) = (self.now, 0);
         while self.clients.counts.applied == before {
             let shortest = self.shortest_log(well);
             if shortest > length {
                 (since, length) = (self.now, shortest);
             }
-            if self.now > since + 20 * self.effective_timeout() {
+            if self.now > deadline.min(since + 20 * self.effective_timeout()) {
                 // A membership change in progress may have changed the quorum.
                 if !self.checks.are_enough(|id| well.contains(&id)) {
                     return Ok(());
