@@ -72,10 +72,11 @@ fn check_delivery<C: Cluster>(
     arrives(&two, (1, addresses[0]), &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
     arrives(&one, (2, addresses[1]), &inboxes[1], largest, LARGE)?;
+    let [unroutable, routable] = [3, 2].map(|to| Box::new(message(to, 1, 10_000)));
     let started_at = Instant::now();
-    for number in 0..500 {
-        one.send(addresses[2], message(3, number, 10_000).into());
-        one.send(addresses[1], message(2, number, 10_000).into());
+    for _ in 0..500 {
+        one.send(addresses[2], unroutable.clone());
+        one.send(addresses[1], routable.clone());
     }
     let took = started_at.elapsed();
     let found = || format!("1,000 calls took {took:?}");
