@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft_cli::demo::replicas::{COUNT, SEATS, State};
+use little_raft_cli::demo::replicas::{COUNT, SLOTS, State};
 use little_raft_cli::demo::writer::Writer;
 
 use crate::concurrency::block_on;
@@ -118,7 +118,7 @@ async fn kill_one(three: &mut TestCluster, victim: usize, writer: &Writer) {
 
 async fn kill_all(three: &mut TestCluster) {
     let states = three.states();
-    let running = (0..SEATS).filter(|which| states[*which] == State::Running);
+    let running = (0..SLOTS).filter(|which| states[*which] == State::Running);
     three.replicas.kill_all();
     for which in running {
         if which >= COUNT {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use little_raft_api::etcdserverpb::StatusResponse;
 use little_raft_cli::demo::client::Client;
 use little_raft_cli::demo::ledger::Ledger;
-use little_raft_cli::demo::replicas::{COUNT, Replicas, SEATS, State};
+use little_raft_cli::demo::replicas::{COUNT, Replicas, SLOTS, State};
 use little_raft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
 use tonic::transport::Channel;
 
@@ -163,7 +163,7 @@ impl TestCluster {
     }
 
     pub fn states(&mut self) -> Vec<State> {
-        (0..SEATS).map(|which| self.replicas.state(which)).collect()
+        (0..SLOTS).map(|which| self.replicas.state(which)).collect()
     }
 
     /// Returns the last index in the log of a replica.
@@ -214,7 +214,7 @@ impl TestCluster {
 
 fn clients(replicas: &Replicas) -> Vec<Client> {
     let client = |which| Client::new(&replicas.client_address(which));
-    (0..SEATS).map(client).collect()
+    (0..SLOTS).map(client).collect()
 }
 
 fn own_id(status: &StatusResponse) -> u64 {
