@@ -131,8 +131,8 @@ impl Cluster {
     pub fn change_links(&self, from: &[usize], to: &[usize], change: impl Fn(&mut Link)) {
         for &from in from {
             for &to in to.iter().filter(|to| **to != from) {
-                let ids = (self.members[from].id, self.members[to].id);
-                self.network.change(ids.0, ids.1, &change);
+                let [from, to] = [from, to].map(|place| self.members[place].address.public);
+                self.network.change(from, to, &change);
             }
         }
     }

@@ -40,16 +40,16 @@ pub struct Link {
     pub bytes_per_second: Option<u64>,
 }
 
-/// The links, keyed by sender and receiver ID.
+/// The links, keyed by the proxy ports of sender and receiver.
 #[derive(Clone, Debug, Default)]
-pub struct Links(BTreeMap<(u64, u64), Link>);
+pub struct Links(BTreeMap<(u16, u16), Link>);
 
 impl Links {
-    pub fn get(&self, from: u64, to: u64) -> Link {
+    pub fn get(&self, from: u16, to: u16) -> Link {
         self.0.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    pub fn change(&mut self, from: u64, to: u64, change: impl FnOnce(&mut Link)) {
+    pub fn change(&mut self, from: u16, to: u16, change: impl FnOnce(&mut Link)) {
         change(self.0.entry((from, to)).or_default());
     }
 
@@ -61,13 +61,13 @@ impl Links {
 /// A live view of the link from one server to another.
 #[derive(Clone)]
 pub struct LinkWatch {
-    from: u64,
-    to: u64,
+    from: u16,
+    to: u16,
     links: watch::Receiver<Links>,
 }
 
 impl LinkWatch {
-    pub fn new(from: u64, to: u64, links: watch::Receiver<Links>) -> Self {
+    pub fn new(from: u16, to: u16, links: watch::Receiver<Links>) -> Self {
         Self { from, to, links }
     }
 

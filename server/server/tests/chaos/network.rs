@@ -4,16 +4,17 @@
 //! The test can therefore control each direction of each link separately, without special
 //! privileges.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use crate::link::{Flow, Link, LinkWatch, Links};
@@ -26,6 +27,7 @@ const CHUNK_BYTES_MAX: usize = 16 << 10;
 
 pub struct Network {
     links: Arc<watch::Sender<Links>>,
+    servers: Arc<Servers>,
     random: Random,
 }
 
@@ -33,6 +35,7 @@ impl Network {
     pub fn new(random: Random) -> Self {
         Self {
             links: Arc::default(),
+            servers: Arc::default(),
             random,
         }
     }
@@ -45,6 +48,8 @@ impl Network {
         let listener = TcpListener::from_std(listener)?;
         let (links, mut random) = (self.links.subscribe(), self.random.branch());
         let target = SocketAddr::from(([127, 0, 0, 1], private));
+        let servers = Arc::clone(&self.servers);
+        servers.targets.lock().unwrap().insert(public, target);
         tokio::spawn(async move {
             loop {
                 let Ok((dialer, _)) = listener.accept().await else {
@@ -52,14 +57,20 @@ impl Network {
                 };
                 // The result is ignored, because both servers detect a failed connection on their
                 // own.
-                tokio::spawn(relay(dialer, target, links.clone(), random.branch()));
+                tokio::spawn(relay(
+                    dialer,
+                    public,
+                    servers.clone(),
+                    links.clone(),
+                    random.branch(),
+                ));
             }
         });
         Ok(public)
     }
 
-    /// Changes the link between the servers with the IDs `from` and `to`.
-    pub fn change(&self, from: u64, to: u64, change: impl FnOnce(&mut Link)) {
+    /// Changes the link between the servers whose proxies have the ports `from` and `to`.
+    pub fn change(&self, from: u16, to: u16, change: impl FnOnce(&mut Link)) {
         self.links
             .send_modify(|links| links.change(from, to, change));
     }
@@ -81,28 +92,25 @@ impl Network {
 
 async fn relay(
     mut dialer: TcpStream,
-    target: SocketAddr,
+    to: u16,
+    servers: Arc<Servers>,
     links: watch::Receiver<Links>,
     mut random: Random,
 ) -> io::Result<()> {
-    let greeting = Greeting::read(&mut dialer).await?;
+    let greeting = read_handshake(&mut dialer).await?;
+    let from = servers.identify(&greeting).await?;
+    let target = servers.targets.lock().unwrap()[&to];
     let acceptor = TcpStream::connect(target).await?;
     for stream in [&dialer, &acceptor] {
         stream.set_nodelay(true)?;
     }
-    let there = LinkWatch::new(greeting.from, greeting.to, links.clone());
-    let back = LinkWatch::new(greeting.to, greeting.from, links);
+    let there = LinkWatch::new(from, to, links.clone());
+    let back = LinkWatch::new(to, from, links);
     let (dialer_greeting, to_dialer) = dialer.into_split();
     let (acceptor_greeting, to_acceptor) = acceptor.into_split();
     let asks = Flow::new(there.clone(), random.branch());
     let answers = Flow::new(back.clone(), random.branch());
-    let asking = carry(
-        greeting.bytes,
-        dialer_greeting,
-        asks,
-        to_acceptor,
-        there.clone(),
-    );
+    let asking = carry(greeting, dialer_greeting, asks, to_acceptor, there.clone());
     let answering = carry(
         Vec::new(),
         acceptor_greeting,
@@ -154,32 +162,56 @@ async fn carry(
     tokio::try_join!(read, write).map(|((), ())| ())
 }
 
-/// The first message on a connection, as specified in `library/net/FORMAT.md`.
-struct Greeting {
-    bytes: Vec<u8>,
-    from: u64,
-    to: u64,
+/// The servers, each identified by the port of its proxy.
+#[derive(Default)]
+struct Servers {
+    targets: Mutex<BTreeMap<u16, SocketAddr>>,
+    /// The server that each endpoint ID belongs to. The ID changes at every start.
+    endpoints: Mutex<BTreeMap<u64, u16>>,
 }
 
-impl Greeting {
-    const HEAD_BYTES: usize = 8;
-    const FROM: usize = Self::HEAD_BYTES + 8;
-    const TO: usize = Self::HEAD_BYTES + 32;
-
-    async fn read(dialer: &mut TcpStream) -> io::Result<Self> {
-        let mut bytes = vec![0; Self::HEAD_BYTES];
-        dialer.read_exact(&mut bytes).await?;
-        let rest = usize::from(u16::from_le_bytes([bytes[6], bytes[7]]));
-        bytes.resize(Self::HEAD_BYTES + rest, 0);
-        dialer.read_exact(&mut bytes[Self::HEAD_BYTES..]).await?;
-        let id = |place: usize| {
-            let id = bytes
-                .get(place..place + 8)
-                .ok_or(io::ErrorKind::InvalidData)?;
-            let id = <[u8; 8]>::try_from(id).expect("slice should have eight bytes");
-            Ok::<u64, io::Error>(u64::from_le_bytes(id))
-        };
-        let (from, to) = (id(Self::FROM)?, id(Self::TO)?);
-        Ok(Self { bytes, from, to })
+impl Servers {
+    /// Returns the server that has sent a greeting, or 0 if the connection is for requests. A server
+    /// welcomes dialers with the same endpoint ID, so a new ID is found by greeting all servers.
+    async fn identify(&self, greeting: &[u8]) -> io::Result<u16> {
+        let endpoint = endpoint_at(greeting, HEAD_BYTES)?;
+        let known = self.endpoints.lock().unwrap().get(&endpoint).copied();
+        if let Some(server) = known.or((endpoint == 0).then_some(0)) {
+            return Ok(server);
+        }
+        let mut welcomes = JoinSet::new();
+        for (server, target) in self.targets.lock().unwrap().clone() {
+            let greeting = greeting.to_vec();
+            welcomes.spawn(async move {
+                let mut stream = TcpStream::connect(target).await?;
+                stream.write_all(&greeting).await?;
+                let welcome = read_handshake(&mut stream).await?;
+                io::Result::Ok((server, endpoint_at(&welcome, HEAD_BYTES + 1)?))
+            });
+        }
+        while let Some(welcome) = welcomes.join_next().await {
+            if let Some((server, _)) = welcome?.ok().filter(|(_, id)| *id == endpoint) {
+                self.endpoints.lock().unwrap().insert(endpoint, server);
+                return Ok(server);
+            }
+        }
+        Err(io::ErrorKind::NotFound.into())
     }
+}
+
+/// The size of a handshake message's header, as specified in `library/net/FORMAT.md`.
+const HEAD_BYTES: usize = 8;
+
+async fn read_handshake(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; HEAD_BYTES];
+    stream.read_exact(&mut bytes).await?;
+    let rest = usize::from(u16::from_le_bytes([bytes[6], bytes[7]]));
+    bytes.resize(HEAD_BYTES + rest, 0);
+    stream.read_exact(&mut bytes[HEAD_BYTES..]).await?;
+    Ok(bytes)
+}
+
+fn endpoint_at(message: &[u8], offset: usize) -> io::Result<u64> {
+    let id = message.get(offset..).and_then(<[u8]>::first_chunk);
+    Ok(u64::from_le_bytes(*id.ok_or(io::ErrorKind::InvalidData)?))
 }
