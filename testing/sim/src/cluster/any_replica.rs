@@ -80,6 +80,10 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         each!(self, replica => replica.engine.raft().membership())
     }
 
+    pub(super) fn open_requests(&self) -> usize {
+        each!(self, replica => replica.engine.open())
+    }
+
     pub(super) fn installs(&self) -> u64 {
         each!(self, replica => replica.installs)
     }

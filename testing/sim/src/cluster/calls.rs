@@ -31,7 +31,8 @@ pub(super) struct Call {
     version: u32,
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
-    /// Whether the host was slow, and had committed entries left to apply.
+    /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
+    /// pending proposals, because they would be applied first.
     is_lagging: bool,
 }
 
@@ -52,6 +53,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let host = self.hosts.get(&id)?;
         let running = host.running.as_ref().filter(|_| self.serves_clients(id))?;
+        let has_backlog = || {
+            running.raft().applied() < running.raft().last().index || running.open_requests() > 0
+        };
         Some(Call {
             incarnation: Incarnation {
                 id,
@@ -63,7 +67,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             term: running.raft().term(),
             version: self.ledger.open().upgrade.version,
             only_in: None,
-            is_lagging: host.is_slow && running.raft().applied() < running.raft().committed(),
+            is_lagging: host.is_slow && has_backlog(),
         })
     }
 
