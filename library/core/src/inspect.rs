@@ -33,6 +33,11 @@ pub struct Follower {
 }
 
 impl Raft {
+    /// Returns whether a message is meant for another replica, cluster or instance.
+    pub fn is_misdirected(&self, message: &Message) -> bool {
+        self.common.check_recipient(message).is_err()
+    }
+
     /// Returns the configuration, with the current timeouts.
     pub fn config(&self) -> &Config {
         &self.common.config

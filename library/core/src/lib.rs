@@ -28,6 +28,7 @@
 extern crate alloc;
 
 mod apply;
+mod backoff;
 mod chunks;
 mod codec;
 mod config;
@@ -61,6 +62,7 @@ mod types;
 mod voter_change;
 mod witness;
 
+pub use backoff::Backoff;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError, Format};
 pub use config::{Config, ConfigError, Leases, Timing};

@@ -61,8 +61,8 @@ pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyTrace, ApplyWork, Batch, Export, Job,
-    SourceRequest,
+    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyTrace, ApplyWork, Batch, Export,
+    SnapshotJob, SourceRequest,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
@@ -86,7 +86,7 @@ pub use snapshots::stream::read_with;
 pub use snapshots::stream::{ChunkWriter, FullSnapshot};
 pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
-pub use startup::start::{ReplicaParts, StartingReplica};
+pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;
 
 pub use crate::pending::{Abandoned, Responder, Wait};

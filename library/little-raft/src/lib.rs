@@ -77,7 +77,7 @@
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
 //! drives the state machine. This crate adds the public API and the threads: start with
-//! `replica.rs` and `builder/mod.rs`, and then read `node.rs` and `runtime/mod.rs`.
+//! `replica.rs` and `builder/mod.rs`, and then read `node/mod.rs` and `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;
@@ -92,7 +92,6 @@ pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-mod backoff;
 mod bootstrap;
 mod builder;
 mod builtin;

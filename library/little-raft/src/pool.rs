@@ -58,11 +58,6 @@ impl Pool {
         Self::new(name, threads_max, Duration::from_millis(20))
     }
 
-    /// Returns such a pool that runs one job at a time.
-    pub(crate) fn serial(name: &'static str) -> Arc<Self> {
-        Self::on_demand(name, 1)
-    }
-
     /// Queues a job, or drops it if the queue is full or no thread can run it.
     pub(crate) fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), SubmitError> {
         let mut state = self.lock();
@@ -81,23 +76,16 @@ impl Pool {
         Ok(())
     }
 
-    /// Queues a job that must not be lost. The caller limits the number of such jobs.
-    pub(crate) fn push(self: &Arc<Self>, job: Job) {
-        self.lock().jobs.push_back((job, 0));
-        self.poll_idle();
-    }
-
-    /// Returns whether all jobs have completed. Call it periodically after [`push`](Self::push),
-    /// because it also retries a thread that could not be started.
-    pub(crate) fn poll_idle(self: &Arc<Self>) -> bool {
+    /// Queues jobs that must not be lost. The caller limits the number of such jobs, and calls this
+    /// periodically, because it also retries a thread that could not be started.
+    pub(crate) fn push(self: &Arc<Self>, jobs: impl IntoIterator<Item = Job>) {
         let mut state = self.lock();
-        if state.jobs.is_empty() {
-            return state.idle == state.threads;
+        state.jobs.extend(jobs.into_iter().map(|job| (job, 0)));
+        if !state.jobs.is_empty() {
+            if let Err(error) = self.wake(&mut state) {
+                tracing::warn!(%error, "cannot start the thread {}; retrying", self.name);
+            }
         }
-        if let Err(error) = self.wake(&mut state) {
-            tracing::warn!(%error, "cannot start the thread {}; retrying", self.name);
-        }
-        false
     }
 
     /// Blocks until all jobs have completed and all threads are exiting.
@@ -171,10 +159,10 @@ mod tests {
 
     #[test]
     fn serial_pool_finishes_its_jobs_in_order() {
-        let (pool, (sender, done)) = (Pool::serial("test"), channel());
+        let (pool, (sender, done)) = (Pool::on_demand("test", 1), channel());
         for number in 0..100 {
             let sender = sender.clone();
-            pool.push(Box::new(move || sender.send(number).unwrap()));
+            pool.push([Box::new(move || sender.send(number).unwrap()) as Job]);
         }
         pool.finish();
         assert!(done.try_iter().eq(0..100));

@@ -8,13 +8,14 @@
 use std::io::{self, ErrorKind};
 use std::mem;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::Reason;
 use crate::attempt::{Attempt, HandshakeError};
 use crate::hello::{EndpointId, HandshakeReply};
 use crate::link::Link;
 use crate::shared::Shared;
+use little_raft_core::Backoff;
 
 /// The reason why no connection was established.
 #[derive(Debug)]
@@ -40,9 +41,9 @@ pub(crate) struct ParallelDial<'a> {
     attempts: Vec<Attempt>,
     /// The number of attempts started so far.
     started: usize,
-    /// The start time of the next concurrent attempt. The one after it follows `interval` later.
+    /// The start time of the next concurrent attempt.
     next: Instant,
-    interval: Duration,
+    intervals: Backoff,
     /// The error of the first attempt that received a response, if any.
     error: DialError,
 }
@@ -56,7 +57,7 @@ impl<'a> ParallelDial<'a> {
             attempts: Vec::new(),
             started: 0,
             next: Instant::now(),
-            interval: shared.options.attempt_interval,
+            intervals: Backoff::new(shared.options.attempt_interval, shared.options.max_backoff),
             error: DialError::Unreachable(ErrorKind::AddrNotAvailable.into()),
         }
     }
@@ -106,8 +107,7 @@ impl<'a> ParallelDial<'a> {
     fn begin(&mut self) {
         let target = self.targets[self.started % self.targets.len()];
         self.started += 1;
-        self.next = Instant::now() + self.interval;
-        self.interval = (self.interval * 2).min(self.shared.options.max_backoff);
+        self.next = Instant::now() + self.intervals.advance();
         match Attempt::begin(target, self.link, self.shared) {
             Ok(attempt) => self.attempts.push(attempt),
             Err(error) => self.failed(error),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use little_raft_core::Backoff;
 use little_raft_core::message::Class;
 use rustix::event::PollFlags;
 
@@ -17,15 +18,16 @@ use crate::link::{Connection, Link, Signals};
 use crate::parallel_dial::DialError;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{Options, Reason, Rejection, Side};
+use crate::{Reason, Rejection, Side};
 
 /// Runs until the link is stopped.
 pub(crate) fn run(link: &Link, shared: &Shared) {
-    let mut backoff = Backoff::new(&shared.options);
+    let max_backoff = shared.options.max_backoff;
+    let mut backoff = Backoff::new(shared.options.min_backoff, max_backoff);
     let mut last_endpoint = None;
     while wait_for_work(link, shared) {
         let began = Instant::now();
-        let error = match dial(link, shared) {
+        let (error, delay) = match dial(link, shared) {
             Ok((connection, endpoint)) => {
                 let made = Instant::now();
                 last_endpoint = Some(endpoint);
@@ -34,29 +36,32 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
                     + 2 * (made - began).min(shared.options.handshake_timeout);
                 let served = serve(link, shared, connection, Keepalive::new(timeout));
                 shared.count_dropped(link.disconnected());
-                backoff.ended_after(made.elapsed());
-                served.err()
+                // A short-lived connection counts as a failure, to avoid a busy loop.
+                if made.elapsed() > max_backoff {
+                    backoff.reset();
+                    (served.err(), Duration::ZERO)
+                } else {
+                    (served.err(), backoff.advance())
+                }
             }
             Err(DialError::Unreachable(error)) => {
                 shared.count_dropped(link.clear_queue());
-                backoff.failed();
                 if last_endpoint.is_some_and(|endpoint| has_crashed(shared, endpoint, &error)) {
                     shared.handler.crashed(&link.address);
                 }
-                Some(error)
+                (Some(error), backoff.advance())
             }
             Err(DialError::Rejected(reason)) => {
                 shared.count_dropped(link.clear_queue());
-                backoff.rejected();
                 reject(link, shared, reason.clone());
-                Some(io::Error::other(reason))
+                (Some(io::Error::other(reason)), max_backoff)
             }
         };
         let Some(error) = error.filter(|_| !link.is_stopped()) else {
             return;
         };
         shared.handler.unreachable(&link.address, &error);
-        if !pause(link, shared, backoff.next()) {
+        if !pause(link, shared, jittered(delay)) {
             return;
         }
     }
@@ -173,42 +178,8 @@ fn write(stream: &Stream, batch: &mut VecDeque<Bytes>) -> io::Result<usize> {
     Ok(total)
 }
 
-/// The delay before the next dial.
-struct Backoff {
-    next: Duration,
-    min: Duration,
-    max: Duration,
-}
-
-impl Backoff {
-    fn new(options: &Options) -> Self {
-        Self {
-            next: Duration::ZERO,
-            min: options.min_backoff,
-            max: options.max_backoff,
-        }
-    }
-
-    fn failed(&mut self) {
-        self.next = (self.next * 2).clamp(self.min, self.max);
-    }
-
-    fn rejected(&mut self) {
-        self.next = self.max;
-    }
-
-    /// Updates the backoff after a connection is closed. A long-lived connection is replaced
-    /// immediately, while a short-lived one counts as a failure to avoid a busy loop.
-    fn ended_after(&mut self, life: Duration) {
-        if life > self.max {
-            self.next = Duration::ZERO;
-        } else {
-            self.failed();
-        }
-    }
-
-    fn next(&self) -> Duration {
-        let random = RandomState::new().build_hasher().finish() % 1024;
-        self.next.mul_f64(0.75 + random as f64 / 2048.0)
-    }
+/// Randomizes a delay by ±25%, so that the links to a restarted peer do not all dial at once.
+fn jittered(delay: Duration) -> Duration {
+    let random = RandomState::new().build_hasher().finish() % 1024;
+    delay.mul_f64(0.75 + random as f64 / 2048.0)
 }

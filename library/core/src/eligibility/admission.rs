@@ -25,11 +25,7 @@ codec_struct! {
 }
 
 impl Common {
-    /// Checks whether a message is accepted, and returns whether its sender has restarted.
-    ///
-    /// The sender does not have to be a known member, because it may have been added recently and
-    /// may even be the leader.
-    pub(crate) fn admit(&mut self, message: &Message) -> Result<bool, IgnoreReason> {
+    pub(crate) fn check_recipient(&self, message: &Message) -> Result<(), IgnoreReason> {
         let config = &self.config;
         let recipient = (message.cluster, message.to);
         if recipient != (config.cluster, config.id) || message.from == config.id {
@@ -39,6 +35,15 @@ impl Common {
         if instances.is_some_and(|(own, other)| own != other) {
             return Err(IgnoreReason::OtherInstance);
         }
+        Ok(())
+    }
+
+    /// Checks whether a message is accepted, and returns whether its sender has restarted.
+    ///
+    /// The sender does not have to be a known member, because it may have been added recently and
+    /// may even be the leader.
+    pub(crate) fn admit(&mut self, message: &Message) -> Result<bool, IgnoreReason> {
+        self.check_recipient(message)?;
         let known = self.peers.get(&message.from).copied();
         let is_same = |peer: &Peer| peer.directory_id == message.from_directory_id;
         if known.is_some_and(|peer| !is_same(&peer) && !self.is_displaced(&peer, message)) {

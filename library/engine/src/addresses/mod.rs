@@ -21,17 +21,18 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use little_raft_core::message::{Body, Ping};
-use little_raft_core::{Member, Message, ReplicaId};
+use little_raft_core::{Backoff, Member, Message, ReplicaId};
 
 pub(crate) use self::changes::AddressChanges;
 use self::peer::Peer;
 
-/// The interval between two rounds of pings, in nanoseconds. It starts at the minimum after a
-/// change, and doubles for as long as a member does not respond.
-const INTERVAL_MIN: u64 = 50_000_000;
-const INTERVAL_MAX: u64 = 1_000_000_000;
+/// The interval between two rounds of pings. It starts at the minimum after a change, and doubles
+/// for as long as a member does not respond.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const GUESTS_MAX: usize = 256;
 /// The length above which an address from a peer is ignored.
@@ -48,7 +49,7 @@ pub(crate) struct AddressBook {
     members: Vec<Member>,
     peers: BTreeMap<ReplicaId, Peer>,
     next_round: Option<u64>,
-    interval: u64,
+    intervals: Backoff,
 }
 
 impl AddressBook {
@@ -60,7 +61,7 @@ impl AddressBook {
             members: Vec::new(),
             peers: BTreeMap::new(),
             next_round: None,
-            interval: INTERVAL_MIN,
+            intervals: Backoff::new(INTERVAL_MIN, INTERVAL_MAX),
         }
     }
 
@@ -119,7 +120,7 @@ impl AddressBook {
         }
         self.members = members.to_vec();
         self.limit_guests();
-        self.hurry(now);
+        self.schedule_round(now);
     }
 
     /// Returns the pings to send, each with the replica that is expected to reply. An address fails
@@ -140,10 +141,10 @@ impl AddressBook {
             targets.push((ReplicaId(0), self.recorded.as_str().into()));
         }
         if missing.is_empty() {
-            self.interval = INTERVAL_MAX;
+            self.intervals = Backoff::new(INTERVAL_MAX, INTERVAL_MAX);
         }
-        self.next_round = (!targets.is_empty()).then_some(now + self.interval);
-        self.interval = (2 * self.interval).min(INTERVAL_MAX);
+        let interval = self.intervals.advance().as_nanos() as u64;
+        self.next_round = (!targets.is_empty()).then_some(now + interval);
         let ping = |target: Arc<str>| Ping {
             source: source.clone(),
             target: target.to_string(),
@@ -171,17 +172,17 @@ impl AddressBook {
 
     /// Handles a reply from `target`. `from` is `None` if the sender belongs to another cluster.
     pub(crate) fn handle_pong(&mut self, now: u64, from: Option<ReplicaId>, target: &str) {
-        let mut has_news = false;
+        let mut has_failed = false;
         for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
             if Some(*id) == from {
                 peer.report(target);
                 peer.confirm(target);
             } else {
-                has_news |= peer.fail(target);
+                has_failed |= peer.fail(target);
             }
         }
-        if has_news {
-            self.hurry(now);
+        if has_failed {
+            self.schedule_round(now);
         }
     }
 
@@ -190,7 +191,7 @@ impl AddressBook {
     pub(crate) fn report(&mut self, now: u64, id: ReplicaId, address: &str) {
         let peer = self.peers.get_mut(&id).filter(|_| is_valid(address));
         if peer.is_some_and(|peer| peer.report(address) && peer.confirmed().is_none()) {
-            self.hurry(now);
+            self.schedule_round(now);
         }
     }
 
@@ -200,16 +201,16 @@ impl AddressBook {
             return;
         };
         if peer.fail(&address) {
-            self.hurry(now);
+            self.schedule_round(now);
         }
     }
 
     /// Starts the next round now, or after the minimum interval if rounds are already frequent.
-    fn hurry(&mut self, now: u64) {
-        let is_frequent = self.next_round.is_some() && self.interval < INTERVAL_MAX;
-        let soon = if is_frequent { now + INTERVAL_MIN } else { now };
+    fn schedule_round(&mut self, now: u64) {
+        let is_frequent = self.next_round.is_some() && !self.intervals.is_at_limit();
+        let soon = now + u64::from(is_frequent) * INTERVAL_MIN.as_nanos() as u64;
         self.next_round = Some(self.next_round.map_or(soon, |at| at.min(soon)));
-        self.interval = INTERVAL_MIN;
+        self.intervals = Backoff::new(INTERVAL_MIN, INTERVAL_MAX);
     }
 
     fn limit_guests(&mut self) {

@@ -112,7 +112,7 @@ impl Peer {
         }
     }
 
-    /// Records that the replica is not at `address`. Returns whether that is news.
+    /// Records that the replica is not at `address`. Returns whether the state has changed.
     pub(super) fn fail(&mut self, address: &str) -> bool {
         let candidate = self.candidate(address);
         candidate.is_some_and(|it| std::mem::replace(&mut it.state, State::Failed) != State::Failed)

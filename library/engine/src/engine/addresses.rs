@@ -146,14 +146,6 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Returns whether a message is meant for another replica, cluster or instance.
-    pub(super) fn is_misdirected(&self, message: &Message) -> bool {
-        let config = self.raft.config();
-        let instances = self.raft.instance().zip(message.instance);
-        (message.cluster, message.to) != (config.cluster, config.id)
-            || instances.is_some_and(|(own, other)| own != other)
-    }
-
     fn cluster_mismatch(&self, message: &Message) -> Option<String> {
         let (ours, theirs) = (self.raft.config().cluster, message.cluster);
         (ours != theirs).then(|| {

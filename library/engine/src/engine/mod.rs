@@ -327,7 +327,7 @@ impl<M: RawStateMachine> Engine<M> {
             _ => None,
         };
         // The core ignores and reports such a message, so nothing else may act on it.
-        if self.is_misdirected(&message) {
+        if self.raft.is_misdirected(&message) {
             return self.raft.step(now, Input::Message(message));
         }
         let reply = match &message.body {

@@ -5,16 +5,18 @@ use crate::raw::Kind;
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
 
-use bytes::Bytes;
-use little_raft_core::{Apply, Entry as LogEntry, LeaderQuery, Position, ReplicaId, SnapshotMeta};
+use little_raft_core::{
+    Apply, Entry as LogEntry, Input, LeaderQuery, Position, ReplicaId, SnapshotMeta,
+};
 
 use crate::callback::read_only;
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
+use crate::inputs::EngineInput;
 use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
@@ -23,6 +25,7 @@ use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::outcome::{ProposalResult, Waiter};
 use crate::requests::reads::ReadTask;
+use crate::snapshots::snapshot_sender::SnapshotRead;
 use crate::snapshots::source::Source;
 use crate::snapshots::stream::FullSnapshot;
 use crate::storage::{LogReader, SnapshotFiles};
@@ -120,9 +123,6 @@ pub enum ApplyWork<M: RawStateMachine> {
     LeaderQuery(LeaderQuery),
     /// Find or create a snapshot for a follower.
     Source(SourceRequest),
-    /// Find or create a snapshot for a member that needs to fetch one before it can start. If no
-    /// snapshot is available, the channel's sender is dropped.
-    Fetch(SourceRequest, mpsc::Sender<Source<M::Snapshot>>),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Responder<u64, ReadError>),
     /// Store the state so that it replaces corrupt data up to the given index: take a new snapshot,
@@ -188,18 +188,14 @@ pub struct ApplyOutcome<M: RawStateMachine> {
     pub applied: Option<Applied>,
     /// The remainder of an interrupted batch, which must run before any other work.
     pub rest: Option<ApplyWork<M>>,
-    /// The versions, if they have changed. The engine must receive them before `applied`.
-    pub versions: Option<Versions>,
+    /// Any other result, which the engine must receive before `applied`.
+    pub input: Option<EngineInput<M>>,
     /// A long-running job for another thread.
-    pub job: Option<Job<M::Snapshot>>,
-    /// The follower for which no snapshot could be created.
-    pub source_failed: Option<ReplicaId>,
-    /// A leader query and the state machine's answer, which is `None` after a panic.
-    pub answered: Option<(LeaderQuery, Option<Bytes>)>,
+    pub job: Option<SnapshotJob<M::Snapshot>>,
 }
 
 /// A long-running job that only needs a view of the state.
-pub enum Job<V> {
+pub enum SnapshotJob<V> {
     /// Save a snapshot to storage.
     Save(SnapshotMeta, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
@@ -271,10 +267,8 @@ impl<M: RawStateMachine> Applier<M> {
         let mut done = ApplyOutcome {
             applied: None,
             rest: None,
-            versions: None,
+            input: None,
             job: None,
-            source_failed: None,
-            answered: None,
         };
         match work {
             ApplyWork::Batch(mut batch) if self.until_install.is_some() => {
@@ -299,24 +293,19 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
             ApplyWork::LeaderQuery(query) => {
                 let answer = read_only("answer", || self.state.machine.answer(&query)).ok();
-                done.answered = Some((query, answer));
+                done.input = Some(EngineInput::Raft(Input::Answer(query, answer)));
             }
             ApplyWork::Source(wanted) => {
                 done.job = self
                     .source(wanted)
-                    .map(|source| Job::Serve(wanted.to, source));
-                done.source_failed = done.job.is_none().then_some(wanted.to);
+                    .map(|source| SnapshotJob::Serve(wanted.to, source));
+                let failed = done.job.is_none().then_some(wanted.to);
+                done.input = failed.map(|to| EngineInput::SnapshotRead(to, SnapshotRead::Failed));
                 // These are the only snapshots that a durable state machine takes.
                 if self.state.is_durable() {
                     let text =
                         |to| format!("cannot create a snapshot for {to}; see the log").into();
-                    self.snapshot_error = done.source_failed.map(text);
-                }
-            }
-            ApplyWork::Fetch(wanted, found) => {
-                if let Some(source) = self.source(wanted) {
-                    // The member may have disconnected.
-                    drop(found.send(source));
+                    self.snapshot_error = failed.map(text);
                 }
             }
             ApplyWork::Snapshot(answer) => {
@@ -342,9 +331,9 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Export(export) => export(self),
         }
-        if self.reported_versions != *self.versions() {
+        if done.applied.is_some() && self.reported_versions != *self.versions() {
             self.reported_versions = self.versions().clone();
-            done.versions = Some(self.versions().clone());
+            done.input = Some(EngineInput::Versions(self.versions().clone()));
         }
         Ok(done)
     }
@@ -741,7 +730,7 @@ impl<M: RawStateMachine> Applier<M> {
         self.due_bytes = length.max(least).min(greatest);
     }
 
-    fn snapshot_if_due(&mut self) -> Option<Job<M::Snapshot>> {
+    fn snapshot_if_due(&mut self) -> Option<SnapshotJob<M::Snapshot>> {
         self.answer_snapshot_requests();
         let due = self.since_count >= self.config.snapshot_entries
             || self.since_bytes >= self.due_bytes
@@ -753,13 +742,13 @@ impl<M: RawStateMachine> Applier<M> {
         self.take_snapshot()
     }
 
-    fn take_snapshot(&mut self) -> Option<Job<M::Snapshot>> {
+    fn take_snapshot(&mut self) -> Option<SnapshotJob<M::Snapshot>> {
         (self.since_count, self.since_bytes) = (0, 0);
         self.covered = self.state.position().index;
         match self.snapshot() {
             Ok(snapshot) => {
                 self.saving = true;
-                Some(Job::Save(self.state.base(), snapshot))
+                Some(SnapshotJob::Save(self.state.base(), snapshot))
             }
             Err(error) => {
                 let at = self.state.position();

@@ -28,10 +28,8 @@ pub struct StartingReplica {
     recovery: Reconciled,
 }
 
-/// The components of a replica.
-pub struct ReplicaParts<M: RawStateMachine> {
-    /// Runs the Raft core.
-    pub engine: Engine<M>,
+/// The components that perform the blocking work of an [`Engine`].
+pub struct Workers<M: RawStateMachine> {
     /// Appends to the log.
     pub log: LogWriter,
     /// Reads entries and stores snapshot chunks.
@@ -102,7 +100,7 @@ impl StartingReplica {
         engine: EngineConfig,
         applier: ApplierConfig,
         now: Now,
-    ) -> Result<ReplicaParts<M>, StartError> {
+    ) -> Result<(Engine<M>, Workers<M>), StartError> {
         let Reconciled {
             restored,
             at,
@@ -123,14 +121,14 @@ impl StartingReplica {
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable());
         let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
         engine.watch_encoding(applier.is_encoding.clone());
-        Ok(ReplicaParts {
-            engine,
+        let workers = Workers {
             files: FileWorker::new(reader, snapshots.clone()),
             scrubber,
             applier,
             snapshots,
             log: LogWriter::new(self.storage),
-        })
+        };
+        Ok((engine, workers))
     }
 }
 

@@ -3,32 +3,19 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{Membership, ReplicaId};
+use little_raft_core::Input;
+use little_raft_engine::EngineInput;
+use little_raft_engine::error::StopReason;
+use little_raft_engine::raw::RawStateMachine;
 
 use super::decision::{Directory, Facts, is_in_wrong_cluster, original_of};
 use super::{Bootstrap, Stored};
 use crate::client::request::PeerReply;
+use crate::node::NodeInput;
 use crate::repair::{MemberFile, MemberFileWriter};
+use crate::shared_status::Status;
 
 const FOREIGN_PEERS_MAX: usize = 16;
-
-/// A running replica's view of its cluster.
-pub struct OwnView {
-    /// The latest membership, with the committed instance id.
-    pub members: Membership,
-    /// Whether the replica has neither an entry nor a leader.
-    pub is_unused: bool,
-}
-
-/// The outcome of [`Bootstrap::check_cluster`].
-pub enum ClusterCheck {
-    /// There is no evidence against the replica's cluster.
-    Passed,
-    /// The replica's empty log was created for the wrong cluster, and must be replaced.
-    WrongCluster,
-    /// The cluster is a duplicate of the given replica's. The Raft core stops all its members.
-    Duplicate(ReplicaId),
-}
 
 /// The latest addresses from which other clusters have pinged this member. They are the only peers
 /// that a sole initial member can query, so they are kept across a repair.
@@ -37,7 +24,7 @@ pub struct ForeignPeers(Arc<Mutex<VecDeque<String>>>);
 
 impl ForeignPeers {
     /// Records an address, and drops the oldest one at the limit.
-    pub fn add(&self, address: String) {
+    pub(crate) fn add(&self, address: String) {
         let mut addresses = self.lock();
         addresses.retain(|known| *known != address);
         addresses.push_front(address);
@@ -85,29 +72,32 @@ impl Bootstrap {
         addresses
     }
 
-    /// Checks that a running replica was started for the right cluster. Call it periodically while
-    /// the log is empty, and after a foreign peer has pinged. `probe` queries the given peers.
-    pub fn check_cluster(
+    /// Checks that a running replica was started for the right cluster, and returns the input that
+    /// stops it otherwise. `probe` queries the given peers.
+    pub fn check_cluster<M: RawStateMachine>(
         &self,
         writer: &MemberFileWriter,
-        view: impl Fn() -> OwnView,
+        own: &Status,
         probe: impl FnOnce(&BTreeSet<String>) -> Vec<PeerReply>,
-    ) -> ClusterCheck {
-        let (own, identity, file) = (view(), &writer.identity, writer.file.as_ref());
-        if own.members.instance.is_some() && !identity.initial_members.is_empty() {
+    ) -> Option<NodeInput<M>> {
+        let (identity, file) = (&writer.identity, writer.file.as_ref());
+        if own.instance.is_some() && !identity.initial_members.is_empty() {
             let foreign = BTreeSet::from_iter(self.foreign_peers.lock().clone());
-            let original = original_of(&own.members, identity, &self.settings, &probe(&foreign));
-            return original.map_or(ClusterCheck::Passed, ClusterCheck::Duplicate);
+            let peer = original_of(
+                &own.membership(),
+                identity,
+                &self.settings,
+                &probe(&foreign),
+            )?;
+            return Some(EngineInput::Raft(Input::FoundOriginal(peer)).into());
         }
-        if own.is_unused {
-            let peers = probe(&self.known_addresses(file));
-            let facts = self.facts(Directory::Empty, file, &peers);
-            // A leader may have been found during the probe.
-            if is_in_wrong_cluster(&facts, identity.cluster) && view().is_unused {
-                return ClusterCheck::WrongCluster;
-            }
-        }
-        ClusterCheck::Passed
+        let is_unused = own.last == 0 && own.leader.is_none();
+        let peers = is_unused.then(|| probe(&self.known_addresses(file)))?;
+        is_in_wrong_cluster(
+            &self.facts(Directory::Empty, file, &peers),
+            identity.cluster,
+        )
+        .then_some(NodeInput::Stop(StopReason::WrongCluster))
     }
 
     pub(super) fn facts<'a>(

@@ -37,7 +37,7 @@ use little_raft_engine::identity::{cluster_id, is_bootstrapped_by, token_hash};
 pub use self::decision::is_token_of;
 use self::decision::{Decision, decide};
 pub use self::decision::{Directory, Settings};
-pub use self::discovery::{ClusterCheck, ForeignPeers, OwnView};
+pub use self::discovery::ForeignPeers;
 pub(crate) use self::join::join;
 use crate::client::request::PeerReply;
 use crate::repair::{Healing, MemberFile};
@@ -52,6 +52,10 @@ const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 pub struct Bootstrap {
     /// The replica and its configured cluster.
     pub settings: Settings,
+    /// The configured members, including this replica.
+    pub members: Vec<Member>,
+    /// The address that this replica advertises instead of its recorded one.
+    pub advertised: Option<String>,
     /// The configured addresses of other members.
     pub addresses: Vec<String>,
     /// Whether a member that has lost its data rejoins by itself.
@@ -152,6 +156,20 @@ impl Bootstrap {
             config.bootstrap_wait = if is_alone { LISTEN_TIME } else { WAIT_FOREVER };
         }
         config
+    }
+
+    /// Returns the members that the engine contacts until it has a membership. After a quorum-loss
+    /// recovery or a restore, the configured ones belong to the old cluster.
+    pub(crate) fn first_contacts(&self, identity: &Identity, is_recovered: bool) -> Vec<Member> {
+        let (id, cluster) = (identity.replica, identity.cluster);
+        if is_recovered && self.members != identity.initial_members {
+            tracing::warn!(
+                "replica {id} belongs to cluster {cluster:016x}, which was recovered or restored; \
+                 ignoring the configured members in favor of the stored membership"
+            );
+        }
+        let members = self.members.iter().cloned();
+        members.filter(|it| !is_recovered || it.id == id).collect()
     }
 
     /// Returns the hash of the token, unless the replica joins without one.

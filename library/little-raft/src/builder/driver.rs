@@ -16,11 +16,9 @@ use super::{Builder, command_bytes_max};
 use crate::node::{Node, Step};
 use crate::repair::{Corruption, HealError};
 use crate::replica::Replica;
-use crate::runtime::{RaftThread, Runtime, panicked};
+use crate::runtime::panicked;
 use crate::transport::Inbox;
 
-/// The longest backoff between two attempts at a repair.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The interval at which a waiting repair is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,11 +26,8 @@ pub(super) struct Driver<M: RawStateMachine> {
     /// Declared first, so that a state machine is dropped before its factory.
     node: Node<M>,
     host: RealHost<M>,
-    runtime: Arc<Runtime<M>>,
-    /// The engine that the last step has started.
-    engine: Option<RaftThread<M>>,
-    /// When the current repair began to wait, and when that is logged next.
-    waiting: Option<(Instant, Instant)>,
+    /// When a waiting repair is logged next.
+    log_at: Option<Instant>,
 }
 
 impl<M: RawStateMachine> Driver<M> {
@@ -61,18 +56,18 @@ impl<M: RawStateMachine> Driver<M> {
             .expect("transport should not be shared before it starts")
             .start(Inbox::new(&bootstrap.settings.address, runtime.clone()))
             .map_err(|error| StartError::Cluster(error.into()))?;
-        let node = Node::new(bootstrap, settings.healing.clone());
+        let node = Node::new(bootstrap, settings.healing.clone(), runtime.status.clone());
         let host = RealHost {
             peers: settings.peers_through(cluster),
             settings,
             factory,
+            runtime,
+            background: None,
         };
         let mut driver = Self {
             node,
             host,
-            runtime,
-            engine: None,
-            waiting: None,
+            log_at: None,
         };
         driver.start_locally()?;
         assert!(
@@ -83,7 +78,7 @@ impl<M: RawStateMachine> Driver<M> {
     }
 
     fn start_locally(&mut self) -> Result<(), StartError> {
-        while self.engine.is_none() && self.waiting.is_none() {
+        while self.node.running().is_none() && self.log_at.is_none() {
             if self.node.needs_peers() {
                 return self.host.settings.check_data_dir();
             }
@@ -94,7 +89,7 @@ impl<M: RawStateMachine> Driver<M> {
 
     /// Runs the replica until it has stopped permanently and released all its resources.
     fn run(mut self) {
-        let runtime = self.runtime.clone();
+        let runtime = self.host.runtime.clone();
         let error = loop {
             match catch_unwind(AssertUnwindSafe(|| self.step())) {
                 Ok(Ok(())) => {}
@@ -114,30 +109,23 @@ impl<M: RawStateMachine> Driver<M> {
 
     /// Runs the engine if there is one, and otherwise takes a step toward the next one.
     fn step(&mut self) -> Result<(), StartError> {
-        if let Some(engine) = self.engine.take() {
-            engine.run();
-            let reason = self.stop_reason();
-            let corruption = Corruption::of(&reason).filter(|_| self.runtime.status.is_repairing());
-            self.node
-                .repair(corruption.ok_or(StartError::Stopped(reason))?);
-            self.host.before_repair();
+        if let Some(background) = self.host.background.take() {
+            self.host.runtime.run_engine(&mut self.node, background);
+            if self.node.corruption().is_some() {
+                self.host.before_repair();
+            }
         }
         self.check_stop()?;
-        let step = self.node.step(&mut self.host);
-        let RealHost {
-            settings, peers, ..
-        } = &mut self.host;
-        match step.and_then(|opened| settings.start_engine(&self.runtime, peers, *opened)) {
-            Step::Opened(engine) => {
-                self.engine = Some(engine);
-                self.waiting = None;
-                self.runtime.started.set(Ok(()));
+        match self.node.step(&mut self.host) {
+            Step::Started => {
+                self.log_at = None;
+                self.host.runtime.started.set(Ok(()));
             }
             // A stop interrupts requests, so the outcome of the step is meaningless.
             _ if self.host.settings.stopping.is_cancelled() => return self.check_stop(),
             Step::FoundCorruption if !self.node.is_fetching() => self.host.before_repair(),
             Step::Continue | Step::FoundCorruption | Step::Repaired => {}
-            Step::Waiting(reason) => self.back_off(reason)?,
+            Step::Waiting(reason, delay) => self.wait(reason, delay),
             Step::Abandoned(why, error) => return Err(self.abandon(why, error)),
             Step::Failed(error) => return Err(error),
         }
@@ -146,51 +134,21 @@ impl<M: RawStateMachine> Driver<M> {
 
     fn check_stop(&self) -> Result<(), StartError> {
         if self.host.settings.stopping.is_cancelled() {
-            return Err(StartError::Stopped(self.stop_reason()));
+            return Err(StartError::Stopped(self.node.stop_reason()));
         }
         Ok(())
     }
 
-    /// Returns why the last engine has stopped, or why none could start.
-    fn stop_reason(&self) -> StopReason {
-        self.runtime
-            .status
-            .stop_reason()
-            .unwrap_or(StopReason::Requested)
-    }
-
-    /// Publishes why the repair is waiting, and sleeps until its next attempt.
-    fn back_off(&mut self, reason: String) -> Result<(), StartError> {
-        let (runtime, settings) = (&self.runtime, &self.host.settings);
-        if let (None, Some(corruption), Some(healing)) = (
-            runtime.status.stop_reason(),
-            self.node.corruption(),
-            &settings.healing,
-        ) {
-            // No engine has run, so only the member file describes the cluster.
-            if let Some(file) = healing.member_file()? {
-                runtime
-                    .status
-                    .set_cluster(file.identity.cluster, &file.members);
-            }
-            runtime.fail(corruption.stop_reason());
-            runtime.reject_queued();
+    /// Logs why the repair is waiting, and sleeps until its next attempt.
+    fn wait(&mut self, reason: String, delay: Duration) {
+        let (runtime, now) = (&self.host.runtime, Instant::now());
+        runtime.reject_queued();
+        if self.log_at.is_none_or(|at| now >= at) {
+            runtime.warn(HealError::Waiting(reason).to_string());
+            self.log_at = Some(now + LOG_INTERVAL);
         }
-        let now = Instant::now();
-        let (began, log_at) = self.waiting.get_or_insert((now, now));
-        if now >= *log_at {
-            runtime
-                .observer
-                .warn(HealError::Waiting(reason.clone()).to_string());
-            *log_at = now + LOG_INTERVAL;
-        }
-        runtime.status.set_waiting(reason);
         runtime.started.set(Ok(()));
-        let backoff = (began.elapsed() / 16).min(BACKOFF_MAX);
-        settings
-            .stopping
-            .wait(backoff.max(settings.timing.heartbeat));
-        Ok(())
+        self.host.settings.stopping.wait(delay);
     }
 
     fn abandon(&self, why: HealError, error: Option<StartError>) -> StartError {
@@ -199,7 +157,7 @@ impl<M: RawStateMachine> Driver<M> {
             HealError::Alone => {}
             _ => tracing::error!(id = %self.host.settings.id, "cannot repair this member: {why}"),
         }
-        error.unwrap_or_else(|| StartError::Stopped(self.stop_reason()))
+        error.unwrap_or_else(|| StartError::Stopped(self.node.stop_reason()))
     }
 }
 

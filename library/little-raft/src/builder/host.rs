@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::Now;
+use little_raft_core::{Config, Now};
 use little_raft_engine::error::{StartError, StopReason, StorageError};
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
+use little_raft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
 
 use super::Builder;
 use crate::bootstrap::{Bootstrap, Settings, join};
@@ -16,7 +18,9 @@ use crate::client::request::{JoinRequest, PeerReply};
 use crate::clock;
 use crate::node::Host;
 use crate::random::random;
-use crate::repair::{Peers, RemotePeers};
+use crate::repair::{MemberFileWriter, Peers, RemotePeers};
+use crate::runtime::{Background, Runtime};
+use crate::skip::SkipMarkers;
 
 /// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
@@ -24,14 +28,17 @@ const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 /// Creates or opens a state machine, given its directory.
 pub(super) type Factory<M> = Box<dyn FnMut(&Path) -> Result<M, StorageError> + Send>;
 
-pub(super) struct RealHost<M> {
+pub(super) struct RealHost<M: RawStateMachine> {
     pub(super) settings: Builder<M>,
     pub(super) factory: Factory<M>,
     /// The started transport.
     pub(super) peers: RemotePeers,
+    pub(super) runtime: Arc<Runtime<M>>,
+    /// The background work of an engine that has started, until the Raft thread runs it.
+    pub(super) background: Option<Background<M>>,
 }
 
-impl<M> RealHost<M> {
+impl<M: RawStateMachine> RealHost<M> {
     pub(super) fn before_repair(&mut self) {
         if let Some(hook) = &mut self.settings.before_repair {
             hook();
@@ -94,6 +101,50 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         self.peers.clone()
     }
 
+    fn create_engine(
+        &mut self,
+        replica: StartingReplica,
+        machine: M,
+        mut config: Config,
+    ) -> Result<(Engine<M>, Workers<M>), StartError> {
+        let settings = &self.settings;
+        let (mut engine, mut applier) = (settings.engine, ApplierConfig::default());
+        let is_durable = M::Kind::durable(&machine).is_some();
+        settings
+            .options
+            .configure(is_durable, &mut config, &mut engine, &mut applier);
+        (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
+        let message_bytes_max = self.peers.0.cluster.max_message_bytes() / 2;
+        config.message_bytes_max = config.message_bytes_max.min(message_bytes_max);
+        if let Some(adjust) = &settings.adjust {
+            adjust(&mut config);
+        }
+        let (mut engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
+        if settings.record_writer().is_some() {
+            engine.record(self.now());
+        }
+        self.runtime.open();
+        Ok((engine, workers))
+    }
+
+    fn start_workers(
+        &mut self,
+        workers: Workers<M>,
+        member_file: Option<MemberFileWriter>,
+    ) -> Result<(), StartError> {
+        let (settings, peers) = (&self.settings, self.peers.clone());
+        let dir = settings.has_data_dir().then(|| settings.chosen_data_dir());
+        let (markers, recorder) = (
+            dir.as_deref().map(SkipMarkers::new),
+            settings.record_writer(),
+        );
+        let started = self
+            .runtime
+            .start(workers, peers, member_file, markers, recorder);
+        self.background = Some(started.map_err(|error| StartError::Thread(error.into()))?);
+        Ok(())
+    }
+
     fn new_directory_id(&self) -> u64 {
         random()
     }
@@ -120,6 +171,8 @@ impl<M: RawStateMachine> Builder<M> {
                 token: self.bootstrap.token.clone(),
                 initial_members: (!self.joins).then(|| self.members.clone()),
             },
+            members: self.members.clone(),
+            advertised: self.address.clone(),
             addresses,
             is_self_healing: self.healing_options.enabled,
             waits_for_all: self.bootstrap.wait_for_all,

@@ -11,7 +11,6 @@ mod host;
 pub(crate) mod initial_member;
 mod state_dir;
 
-use little_raft_engine::raw::Kind;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,26 +24,23 @@ use self::driver::Driver;
 use self::state_dir::Layout;
 use crate::bootstrap::ForeignPeers;
 use crate::cancel::Cancellation;
-use crate::clock;
-use crate::node::Opened;
 use crate::options::{BootstrapOptions, HealingOptions, Options};
 #[cfg(feature = "internals")]
 use crate::partition::Partition;
-use crate::random::random;
 #[cfg(feature = "recorder")]
 use crate::recorder::RecordFiles;
 use crate::repair::{Healing, RemotePeers};
 use crate::replica::Replica;
-use crate::runtime::{AuxWriters, RaftThread, RecordWriter, Runtime, RuntimeSettings};
-use crate::skip::SkipMarkers;
+use crate::runtime::{RecordWriter, Runtime, RuntimeSettings};
+use crate::shared_status::SharedStatus;
 use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
 
+use little_raft_engine::EngineConfig;
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use little_raft_engine::storage::Storage;
-use little_raft_engine::{ApplierConfig, EngineConfig};
 
 impl<M: RawStateMachine> Replica<M> {
     /// Returns a builder for the replica with the given id, which must be nonzero and unique within
@@ -89,7 +85,6 @@ pub struct Builder<M> {
     tls: Option<Tls>,
     timing: Timing,
     engine: EngineConfig,
-    applier: ApplierConfig,
     /// The custom storage, until it is opened.
     storage: Option<Box<dyn Storage>>,
     has_custom_storage: bool,
@@ -127,7 +122,6 @@ impl<M: RawStateMachine> Builder<M> {
             tls: None,
             timing: Timing::default(),
             engine: EngineConfig::default(),
-            applier: ApplierConfig::default(),
             storage: None,
             has_custom_storage: false,
             cluster: None,
@@ -419,55 +413,8 @@ impl<M: RawStateMachine> Builder<M> {
             partition: self.partition.clone(),
         };
         let observer = Observer::new(self.id, self.listener.clone());
-        Arc::new(Runtime::new(self.id, self.timing, observer, settings))
-    }
-
-    /// Starts an engine and its workers. Called at startup and after each repair.
-    fn start_engine(
-        &mut self,
-        runtime: &Arc<Runtime<M>>,
-        peers: &RemotePeers,
-        opened: Opened<M>,
-    ) -> Result<RaftThread<M>, StartError> {
-        let record = self.record_writer();
-        let markers = self
-            .has_data_dir()
-            .then(|| SkipMarkers::new(&self.chosen_data_dir()));
-        let Opened {
-            machine,
-            replica,
-            config,
-            member_file,
-            is_recovered,
-        } = opened;
-        let identity = replica.identity().clone();
-        if is_recovered && self.members != identity.initial_members {
-            let (id, cluster) = (self.id, identity.cluster);
-            tracing::warn!(
-                "replica {id} belongs to cluster {cluster:016x}, which was recovered or restored; \
-                 ignoring the configured members in favor of the stored membership"
-            );
-        }
-        let cluster = peers.0.cluster.clone();
-        let is_durable = M::Kind::durable(&machine).is_some();
-        let config = self.configure(config, is_durable, cluster.max_message_bytes());
-        self.engine.random = crate::random::random() as u32;
-        let now = clock::now();
-        let mut parts = replica.begin(machine, config, self.engine, self.applier, now)?;
-        // After quorum-loss recovery, do not contact the members of the old cluster.
-        let mut members = self.members.clone();
-        members.retain(|member| !is_recovered || member.id == self.id);
-        parts
-            .engine
-            .configure_addresses(now, self.address.clone(), &members);
-
-        let member_file = member_file.map(|writer| (writer, peers.clone()));
-        let aux_writers = AuxWriters {
-            record,
-            markers,
-            member_file,
-        };
-        runtime.start(parts, aux_writers, cluster)
+        let status = SharedStatus::new(self.id, self.timing, observer, self.healing.is_some());
+        Arc::new(Runtime::new(status, settings))
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
@@ -478,24 +425,6 @@ impl<M: RawStateMachine> Builder<M> {
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
         let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
         chunk_bytes.min(message_bytes_max / 2)
-    }
-
-    /// Adds the timeouts, the limits and a seed.
-    fn configure(
-        &mut self,
-        mut config: Config,
-        is_durable: bool,
-        message_bytes_max: usize,
-    ) -> Config {
-        config.timing = self.timing;
-        self.options
-            .configure(is_durable, &mut config, &mut self.engine, &mut self.applier);
-        config.seed = random();
-        config.message_bytes_max = config.message_bytes_max.min(message_bytes_max / 2);
-        if let Some(adjust) = &self.adjust {
-            adjust(&mut config);
-        }
-        config
     }
 
     /// Returns the flight recorder's writer, if recording is enabled.

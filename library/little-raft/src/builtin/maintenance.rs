@@ -27,7 +27,7 @@ impl Maintenance {
             is_queued: AtomicBool::new(false),
             checkpoint_due: AtomicBool::new(false),
         });
-        let pool = has_thread.then(|| Pool::serial("raft-maintain"));
+        let pool = has_thread.then(|| Pool::on_demand("raft-maintain", 1));
         Self { task, pool }
     }
 

@@ -12,6 +12,7 @@ use thiserror::Error;
 use little_raft_engine::session::Once;
 
 use crate::command::EncodedCommand;
+use crate::shared_status::Status;
 
 /// A request to a replica. The response is either a [`Failure`] or the result described for each
 /// variant.
@@ -73,6 +74,21 @@ pub struct PeerReply {
     pub version: String,
     /// The index of the last entry that the peer has applied.
     pub applied: u64,
+}
+
+impl PeerReply {
+    /// Describes the replica that has this status and this version of the state machine.
+    pub fn new(status: &Status, version: String) -> Self {
+        Self {
+            cluster: status.cluster_id,
+            instance: status.instance,
+            token_hash: status.token_hash,
+            has_leader: status.leader.is_some(),
+            members: status.members.to_vec(),
+            version,
+            applied: status.applied,
+        }
+    }
 }
 
 codec_struct! {

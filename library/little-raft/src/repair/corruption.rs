@@ -32,7 +32,7 @@ impl Corruption {
     }
 
     /// Returns the stop reason of a replica whose start found this corruption.
-    pub(crate) fn stop_reason(&self) -> StopReason {
+    pub fn stop_reason(&self) -> StopReason {
         match self {
             Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
             Self::WrongCluster => StopReason::WrongCluster,

@@ -22,8 +22,8 @@
 //! repair is complete when the member has regained its role, and the old data is then deleted
 //! (`writer.rs`). Only a disk without room for two copies deletes it earlier.
 //!
-//! `runtime/scrub.rs` scans for corruption once a week. What it finds is repaired in place by the
-//! engine, without a restart.
+//! A running node scans for corruption once a week. What it finds is repaired in place by the engine
+//! (`engine/src/scrubber.rs`), without a restart.
 
 mod attempt;
 mod corruption;
@@ -40,7 +40,6 @@ mod writer;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use little_raft_core::ReplicaId;
 use little_raft_engine::error::StartError;
@@ -165,10 +164,4 @@ impl Healing {
         let path = self.log_dir.join(name);
         self.disk.replace_file(&path, number.to_string().as_bytes())
     }
-}
-
-/// Returns the time since the Unix epoch.
-pub(crate) fn unix_time() -> Duration {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
-    elapsed.unwrap_or_default()
 }

@@ -9,12 +9,15 @@ use little_raft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
 use super::{DAMAGED, DUPLICATE, Healing};
+use crate::shared_status::SharedStatus;
 
 /// The writer of a running member's member file.
 pub struct MemberFileWriter {
     pub(crate) healing: Healing,
     pub(crate) identity: Identity,
     pub(crate) file: Option<MemberFile>,
+    /// The membership of the last update, unless that has failed.
+    written: Option<Membership>,
     has_failed: bool,
 }
 
@@ -26,13 +29,32 @@ impl MemberFileWriter {
             healing,
             identity,
             file,
+            written: None,
             has_failed: false,
         }
     }
 
-    /// Returns whether the last write failed, in which case the update must be repeated.
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
+    /// Records the membership and the stop reason of a replica. Returns `false` if a write has
+    /// failed, and must be repeated. `now` is the time since the Unix epoch.
+    pub fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
+        let own = status.get();
+        let members = Membership {
+            timing: Some(own.timing),
+            ..own.membership()
+        };
+        if self.written.as_ref() != Some(&members) {
+            let events = self.update(members.clone(), now);
+            events.iter().for_each(|event| status.emit(event));
+            status.set_repair(self.last_repair());
+            self.written = (!self.has_failed).then_some(members);
+        }
+        own.stopped.iter().for_each(|reason| self.stopped(reason));
+        !self.has_failed
+    }
+
+    /// Returns the membership that was last recorded, unless its write has failed.
+    pub fn written(&self) -> Option<&Membership> {
+        self.written.as_ref()
     }
 
     /// Returns the latest repair, which may still be in progress.
@@ -44,7 +66,7 @@ impl MemberFileWriter {
     /// has regained its role. `members.instance` must be the committed instance id. Returns the
     /// events to report.
     pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
-        let mut events = self.record(members, now);
+        let mut events = self.adopt(members, now);
         let file = self.file.iter();
         let warnings = Vec::from_iter(file.flat_map(|file| self.healing.write_member_file(file)));
         let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
@@ -56,7 +78,7 @@ impl MemberFileWriter {
 
     /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
     /// and a duplicate cluster must not start again.
-    pub fn stopped(&self, reason: &StopReason) {
+    fn stopped(&self, reason: &StopReason) {
         match reason {
             StopReason::Removed => self.healing.remove_outer_copy(),
             StopReason::ClusterConflict { peer } => {
@@ -68,7 +90,7 @@ impl MemberFileWriter {
         }
     }
 
-    fn record(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+    fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {
         let own = members.member(self.identity.replica);
         let own = own.filter(|own| own.directory_id == Some(self.identity.directory_id));
         let Some(own) = own.filter(|_| members.instance.is_some()) else {

@@ -12,8 +12,8 @@
 //!
 //! A single thread runs the Raft algorithm, so start reading at `raft_thread.rs`. It never blocks
 //! on a disk, a socket or the state machine, so slow I/O cannot cause an election. Each snapshot
-//! that is being saved, sent or staged has a temporary thread. Other blocking work runs as jobs,
-//! on threads that start on demand (see `background.rs`).
+//! that is being saved, sent or staged has a temporary thread. Other blocking work runs on
+//! threads that start on demand (see `background.rs`).
 //!
 //! Every queue is bounded. When the inbox is full, user requests are rejected and peer messages are
 //! dropped. The same limit applies to reads that are waiting for the state machine. The other
@@ -24,30 +24,26 @@
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod background;
-mod downloads;
-mod member_file;
 mod network;
 mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
 mod reject;
-mod scrub;
 mod stop;
 mod workers;
 
 use std::io;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, ReplicaId, Timing};
+use little_raft_core::{Entry, ReplicaId};
 
-use self::background::Background;
+pub(crate) use self::background::Background;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
-pub(crate) use self::raft_thread::RaftThread;
+use self::read_snapshot::Downloads;
 use self::reject::reject;
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
@@ -55,17 +51,17 @@ use crate::bootstrap::Bootstrap;
 use crate::cancel::Cancellation;
 use crate::clock;
 use crate::latch::Latch;
+use crate::node::NodeInput;
 use crate::pool::Pool;
 use crate::repair::{Healing, MemberFileWriter, RemotePeers};
 use crate::shared_status::SharedStatus;
 use crate::skip::SkipMarkers;
 use crate::transport::Cluster;
 use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
-use little_raft_engine::event::Observer;
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
-    Applier, ApplyWork, EngineInput, LogWork, ReadTask, RecordingChunk, ReplicaParts,
+    Applier, ApplyWork, EngineInput, LogWork, ReadTask, RecordingChunk, Workers,
 };
 
 /// The settings of a runtime, and the state that it shares with the startup code.
@@ -83,13 +79,6 @@ pub(crate) struct RuntimeSettings {
 
 /// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
 pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> + Send>;
-
-/// The optional writers of the auxiliary files in a replica's data directory.
-pub(crate) struct AuxWriters {
-    pub(crate) record: Option<RecordWriter>,
-    pub(crate) markers: Option<SkipMarkers>,
-    pub(crate) member_file: Option<(MemberFileWriter, RemotePeers)>,
-}
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
 type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
@@ -111,15 +100,12 @@ const EXTERNAL_LIMITS: Limits = Limits {
 /// new engine. It holds no reference to the storage, so that the storage can be reopened.
 pub(crate) struct Runtime<M: RawStateMachine> {
     settings: RuntimeSettings,
-    inbox: Queue<EngineInput<M>>,
+    inbox: Queue<NodeInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
-    /// Set when a read encounters corruption.
-    needs_scan: AtomicBool,
     blocked: Mutex<Blocked>,
     pub(crate) status: Arc<SharedStatus>,
-    downloads: downloads::Downloads,
-    pub(crate) observer: Observer,
+    downloads: Mutex<Downloads>,
     /// The handler for client requests, which is set once the replica has a handle.
     request_handler: OnceLock<RequestHandler>,
     requests: Arc<Pool>,
@@ -132,28 +118,19 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     pub(crate) started: Latch<StartError>,
     /// Set when all threads have exited, and the storage and the transport are released.
     stopped: Latch<StopReason>,
-    /// The time at which a requested stop no longer waits for a leadership transfer.
-    stop_by: OnceLock<u64>,
 }
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Returns a runtime that queues requests for its first engine.
-    pub(crate) fn new(
-        id: ReplicaId,
-        timing: Timing,
-        observer: Observer,
-        settings: RuntimeSettings,
-    ) -> Self {
+    pub(crate) fn new(status: SharedStatus, settings: RuntimeSettings) -> Self {
         Self {
             settings,
             inbox: Queue::new(EXTERNAL_LIMITS),
             log: Queue::new(EXTERNAL_LIMITS),
             apply: Queue::new(EXTERNAL_LIMITS),
-            needs_scan: AtomicBool::new(false),
             blocked: Mutex::default(),
-            status: Arc::new(SharedStatus::new(id, timing)),
-            downloads: downloads::Downloads::default(),
-            observer,
+            status: Arc::new(status),
+            downloads: Mutex::default(),
             request_handler: OnceLock::new(),
             requests: Pool::on_demand("raft-respond", network::REQUESTS_MAX),
             routes: Mutex::default(),
@@ -161,66 +138,64 @@ impl<M: RawStateMachine> Runtime<M> {
             cancellation: Cancellation::default(),
             started: Latch::new(),
             stopped: Latch::new(),
-            stop_by: OnceLock::new(),
         }
-    }
-
-    /// Starts the workers of a new engine, and returns the loop that the Raft thread must run. Any
-    /// previous loop must have returned.
-    pub(crate) fn start(
-        self: &Arc<Self>,
-        parts: ReplicaParts<M>,
-        aux_writers: AuxWriters,
-        cluster: SharedCluster,
-    ) -> Result<RaftThread<M>, StartError> {
-        let ReplicaParts {
-            mut engine,
-            mut applier,
-            log,
-            mut files,
-            mut scrubber,
-            snapshots,
-        } = parts;
-        let AuxWriters {
-            record,
-            markers,
-            member_file,
-        } = aux_writers;
-        scrubber.observer = Some(self.observer.clone());
-        applier.observer = Some(self.observer.clone());
-        files.observer = Some(self.observer.clone());
-        files.snapshots = crate::staging::staged(snapshots.clone(), applier.machine());
-        if record.is_some() {
-            engine.record(clock::now());
-        }
-        self.open();
-        let repair = member_file
-            .as_ref()
-            .and_then(|(writer, _)| writer.last_repair());
-        self.status.engine_started(&engine, &applier, repair);
-
-        let acknowledgments = cluster.clone();
-        let write_log =
-            move |runtime: &Arc<Self>| workers::write_log(runtime, log, &acknowledgments);
-        let apply = move |runtime: &Arc<Self>| {
-            workers::apply(runtime, applier, &snapshots, markers.as_ref())
-        };
-        self.spawn("raft-log", write_log)
-            .and_then(|()| self.spawn("raft-apply", apply))
-            .inspect_err(|_| self.end_workers())
-            .map_err(|error| StartError::Thread(error.into()))?;
-        let background = Background::new(self, files, scrubber, record, member_file);
-        Ok(RaftThread::new(self.clone(), engine, cluster, background))
     }
 
     /// Clears all state of the previous engine, and accepts inputs for the next one.
-    fn open(&self) {
+    pub(crate) fn open(&self) {
         *lock(&self.blocked) = Blocked::default();
+        *lock(&self.downloads) = Some(Default::default());
         self.cancellation.reset();
-        self.downloads.open();
         self.log.open();
         self.apply.open();
         self.inbox.open();
+        // A stop may have been requested while the inbox was closed.
+        if self.settings.stopping.is_cancelled() {
+            drop(self.stop());
+        }
+    }
+
+    /// Starts the workers of a new engine.
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        workers: Workers<M>,
+        peers: RemotePeers,
+        member_file: Option<MemberFileWriter>,
+        markers: Option<SkipMarkers>,
+        recorder: Option<RecordWriter>,
+    ) -> io::Result<Background<M>> {
+        let Workers {
+            log,
+            files,
+            applier,
+            scrubber,
+            snapshots,
+        } = workers;
+        let cluster = peers.0.cluster.clone();
+        self.spawn("raft-log", move |runtime| {
+            workers::write_log(runtime, log, &cluster)
+        })?;
+        self.spawn("raft-apply", move |runtime| {
+            workers::apply(runtime, applier, &snapshots, markers.as_ref())
+        })
+        .inspect_err(|_| self.end_workers())?;
+        Ok(Background::new(
+            self,
+            peers,
+            files,
+            scrubber,
+            member_file,
+            recorder,
+        ))
+    }
+
+    /// Queues an input from one of the replica's own threads.
+    fn push(&self, input: impl Into<NodeInput<M>>) {
+        self.inbox.push(input.into());
+    }
+
+    pub(crate) fn warn(&self, text: String) {
+        self.status.observer.warn(text);
     }
 
     /// Returns the user-defined version of the state machine.
@@ -240,14 +215,14 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn input(&self, mut input: EngineInput<M>) {
         let bytes = match &mut input {
             EngineInput::Propose(proposal) => {
-                let has_listener = self.observer.has_listener();
+                let has_listener = self.status.observer.has_listener();
                 proposal.submitted_at = has_listener.then(clock::monotonic);
                 proposal.payload.len()
             }
             EngineInput::Query(query, _) => query.len(),
             _ => 0,
         };
-        if let Err(rejected) = self.inbox.offer(input, bytes) {
+        if let Err(rejected) = self.inbox.offer(input.into(), bytes) {
             reject(rejected, &self.status);
         }
     }

@@ -1,4 +1,4 @@
-//! Passes traffic between the transport, which knows addresses, and the engine, which knows ids.
+//! Passes traffic between the transport, which uses addresses, and the engine, which uses ids.
 
 use std::io;
 use std::sync::Arc;
@@ -54,20 +54,14 @@ impl<M: RawStateMachine> Runtime<M> {
             return;
         }
         if self.is_observed(message.to) {
-            self.emit(&Event::Sent(message.to, message.bytes()));
+            self.status.emit(&Event::Sent(message.to, message.bytes()));
         }
         cluster.send(address, message);
     }
 
     /// Traffic with unknown replicas is not reported, because a listener may keep state per id.
     fn is_observed(&self, peer: ReplicaId) -> bool {
-        self.observer.has_listener() && lock(&self.routes).iter().any(|(id, _)| *id == peer)
-    }
-
-    pub(super) fn emit(&self, event: &Event) {
-        if self.status.record(event) {
-            self.observer.emit(event);
-        }
+        self.status.observer.has_listener() && lock(&self.routes).iter().any(|(id, _)| *id == peer)
     }
 
     /// Returns the replicas whose messages are sent to `address`.
@@ -81,7 +75,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// messages, and the transport repeats its reports.
     fn offer(&self, input: EngineInput<M>, bytes: usize) {
         if !self.is_partitioned() {
-            let _ = self.inbox.offer(input, bytes);
+            let _ = self.inbox.offer(input.into(), bytes);
         }
     }
 
@@ -97,7 +91,7 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     fn deliver(&self, message: Box<Message>) {
         let bytes = message.bytes();
         if self.is_observed(message.from) {
-            self.emit(&Event::Received(message.from, bytes));
+            self.status.emit(&Event::Received(message.from, bytes));
         }
         self.offer(EngineInput::message(message), bytes);
     }
@@ -123,8 +117,8 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
 
     fn unreachable(&self, address: &str, reason: Arc<str>) {
         for peer in self.replicas_at(address) {
-            self.emit(&Event::Unreachable(peer));
-            self.emit(&Event::Disconnected(peer, reason.clone()));
+            self.status.emit(&Event::Unreachable(peer));
+            self.status.emit(&Event::Disconnected(peer, reason.clone()));
             self.offer(EngineInput::Raft(Input::Unreachable(peer)), 0);
         }
     }

@@ -7,11 +7,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::Input;
+use little_raft_core::{Backoff, Input};
 
 use super::Runtime;
 use super::stop::lock;
-use crate::backoff::Backoff;
 use crate::shared_status::ApplyError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Pause, is_disk_full};
@@ -37,7 +36,7 @@ impl<M: RawStateMachine> Runtime<M> {
         let is_blocked = blocked.log || blocked.state_machine;
         if is_blocked != was_blocked {
             let input = Input::HasDiskSpace(!is_blocked);
-            self.inbox.push(EngineInput::Raft(input));
+            self.push(EngineInput::Raft(input));
         }
     }
 }
@@ -61,9 +60,7 @@ impl<M: RawStateMachine> ApplyPause<M> {
     fn report(&self, is_disk_full: bool, has_other_error: bool) {
         let runtime = &self.runtime;
         runtime.update_blocked(|blocked| blocked.state_machine = is_disk_full);
-        runtime
-            .inbox
-            .push(EngineInput::Raft(Input::ApplyPaused(has_other_error)));
+        runtime.push(EngineInput::Raft(Input::ApplyPaused(has_other_error)));
     }
 }
 
@@ -77,7 +74,7 @@ impl<M: RawStateMachine> Pause for ApplyPause<M> {
             message: error.to_string().into(),
         };
         if !std::mem::replace(&mut self.is_paused, true) {
-            runtime.observer.warn(error.to_string());
+            runtime.warn(error.to_string());
         }
         self.report(is_disk_full, !is_disk_full);
         runtime.status.set_apply_error(Some(error));

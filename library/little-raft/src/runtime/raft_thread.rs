@@ -1,144 +1,91 @@
 //! The main loop of a replica.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::InstanceId;
-
-use super::background::Background;
-use super::{Runtime, SharedCluster};
-use crate::clock;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{ApplyWork, Engine, EngineInput, EngineOutputs, Scheduler};
+use little_raft_engine::{ApplyWork, Engine, EngineOutputs};
 
-/// The state of the Raft thread while an engine is running.
-pub(crate) struct RaftThread<M: RawStateMachine> {
-    runtime: Arc<Runtime<M>>,
-    engine: Engine<M>,
-    cluster: SharedCluster,
-    background: Background<M>,
-    /// The membership version and the instance id that were last passed to the member file.
-    recorded: (u64, Option<InstanceId>),
-    scheduler: Scheduler<M>,
-}
+use super::{Background, Runtime};
+use crate::clock;
+use crate::node::{Job, Node, NodeInput, Running};
 
-impl<M: RawStateMachine> RaftThread<M> {
-    pub(super) fn new(
-        runtime: Arc<Runtime<M>>,
-        engine: Engine<M>,
-        cluster: SharedCluster,
-        background: Background<M>,
-    ) -> Self {
-        Self {
-            runtime,
-            engine,
-            cluster,
-            background,
-            recorded: (0, None),
-            scheduler: Scheduler::default(),
-        }
-    }
-
-    /// Runs the engine until it ends, and then completes its requests and joins its workers.
-    pub(crate) fn run(mut self) {
-        let runtime = self.runtime.clone();
-        runtime.guard(|| self.run_algorithm());
-        runtime.guard(|| {
-            runtime.send_all(&self.cluster, &self.engine, self.engine.stop_notices());
-            Ok(())
+impl<M: RawStateMachine> Runtime<M> {
+    /// Runs the node's engine until it stops, and then completes its requests and joins its workers.
+    pub(crate) fn run_engine(self: &Arc<Self>, node: &mut Node<M>, background: Background<M>) {
+        let running = node.running_mut().expect("engine should have started");
+        let cluster = &background.peers.0.cluster;
+        // Each step has its own guard, because it runs user code, if only to drop a value.
+        self.guard(|| {
+            self.run_steps(running, &background)
+                .unwrap_or_else(|it| self.fail(it))
         });
-        self.background.engine_ended();
+        self.guard(|| self.send_all(cluster, &running.engine, running.engine.stop_notices()));
+        background.start(Job::RecordMembers);
         // Complete the pending requests first, because a worker may still be writing a large
-        // snapshot. Each step has its own guard, because user code may panic when it is dropped.
-        runtime.guard(|| {
-            runtime.reject_inputs(self.scheduler.drain());
-            let completions = if runtime.status.is_repairing() {
-                self.engine.stop_for_repair()
-            } else {
-                self.engine
-                    .stop(runtime.status.stop_reason() == Some(StopReason::Removed))
-            };
-            completions.wake_all();
-            Ok(())
-        });
-        runtime.guard(|| {
-            runtime.end_workers();
-            drop(self.background);
-            Ok(())
+        // snapshot.
+        self.guard(|| self.reject_inputs(node.stop_engine(node.stop_reason())));
+        self.guard(|| {
+            self.end_workers();
+            drop(background);
         });
     }
 
-    fn run_algorithm(&mut self) -> Result<(), StopReason> {
-        while let Some(inputs) = self.wait_for_inputs() {
+    fn run_steps(
+        &self,
+        running: &mut Running<M>,
+        background: &Background<M>,
+    ) -> Result<(), StopReason> {
+        while let Some(inputs) = self.wait_for_inputs(running) {
             let now = clock::now();
-            self.scheduler.step(&mut self.engine, now, inputs);
-            let outputs = self.engine.take_outputs(now);
-            self.dispatch(outputs)?;
-            self.background.poll(now.monotonic);
-            if self.runtime.is_stop_due() {
-                return Err(StopReason::Requested);
-            }
+            let mut outputs = running.step(now, inputs);
+            self.dispatch(&mut running.engine, &mut outputs, background);
+            let jobs = running.publish(now, outputs)?;
+            jobs.into_iter().for_each(|job| background.start(job));
         }
         Ok(())
     }
 
-    /// Waits for inputs or for the next deadline. Returns `None` once the replica is stopping.
-    fn wait_for_inputs(&self) -> Option<VecDeque<EngineInput<M>>> {
-        let (inbox, now) = (&self.runtime.inbox, clock::monotonic());
-        let batch = self.scheduler.batch_deadline(&self.engine, now);
-        let deadlines = [
-            batch,
-            self.scheduler.deadline(&self.engine),
-            self.runtime.stop_by(),
-        ];
-        let deadline = deadlines
-            .into_iter()
-            .flatten()
-            .fold(self.background.deadline(), u64::min);
-        let timeout = Duration::from_nanos(deadline.saturating_sub(now));
+    /// Waits for inputs or for the next deadline. Returns `None` once a worker has failed.
+    fn wait_for_inputs(&self, running: &Running<M>) -> Option<VecDeque<NodeInput<M>>> {
+        let now = clock::monotonic();
+        let batch = running.batch_deadline(now);
+        let deadline = batch.into_iter().chain(running.deadline()).min();
+        let timeout = Duration::from_nanos(deadline.unwrap_or(u64::MAX).saturating_sub(now));
         match batch {
-            Some(_) => inbox.take_when(timeout, Scheduler::is_urgent),
-            None => inbox.take(timeout),
+            Some(_) => self.inbox.take_when(timeout, NodeInput::is_urgent),
+            None => self.inbox.take(timeout),
         }
     }
 
-    /// Dispatches each output to the responsible thread, without blocking.
-    fn dispatch(&mut self, outputs: EngineOutputs<M>) -> Result<(), StopReason> {
-        let runtime = &self.runtime;
-        runtime.send_all(&self.cluster, &self.engine, outputs.messages);
-        for address in outputs.foreign_peers {
-            self.background.check_foreign_peer(address);
+    /// Passes the I/O in the outputs to the responsible threads, without blocking.
+    fn dispatch(
+        &self,
+        engine: &mut Engine<M>,
+        outputs: &mut EngineOutputs<M>,
+        background: &Background<M>,
+    ) {
+        let cluster = &background.peers.0.cluster;
+        self.send_all(cluster, engine, outputs.messages.drain(..));
+        if let Some(write) = outputs.write.take() {
+            self.log.push(write);
         }
-        if let Some(write) = outputs.write {
-            runtime.log.push(write);
-        }
-        for work in outputs.files {
-            self.background.run_file_work(work);
-        }
-        for work in outputs.apply {
+        background.run_file_work(mem::take(&mut outputs.files));
+        for work in outputs.apply.drain(..) {
             match work {
-                ApplyWork::Read(task) => runtime.serve_read(task),
-                work => runtime.apply.push(work),
+                ApplyWork::Read(task) => self.serve_read(task),
+                work => self.apply.push(work),
             }
         }
         if outputs
             .record
-            .is_some_and(|chunk| !self.background.record(chunk))
+            .take()
+            .is_some_and(|it| !background.record(it))
         {
-            self.engine.lose_record(clock::now());
+            engine.lose_record(clock::now());
         }
-        let engine = &self.engine;
-        runtime
-            .status
-            .update(engine.raft(), engine.rejected_by(), engine.time_ahead());
-        let latest = (engine.raft().membership().version, engine.raft().instance());
-        if std::mem::replace(&mut self.recorded, latest) != latest {
-            self.background.members_changed();
-        }
-        outputs.events.iter().for_each(|event| runtime.emit(event));
-        outputs.ended.wake_all();
-        outputs.stop.map_or(Ok(()), Err)
     }
 }

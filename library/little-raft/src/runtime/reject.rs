@@ -12,6 +12,7 @@ use little_raft_engine::{ApplyWork, EngineInput};
 
 use super::Runtime;
 use super::queue::Rejected;
+use crate::node::NodeInput;
 use crate::shared_status::SharedStatus;
 
 impl<M: RawStateMachine> Runtime<M> {
@@ -29,10 +30,7 @@ impl<M: RawStateMachine> Runtime<M> {
 }
 
 /// Fails a request that was never queued and therefore had no effect.
-pub(super) fn reject<M: RawStateMachine>(
-    rejected: Rejected<EngineInput<M>>,
-    status: &SharedStatus,
-) {
+pub(super) fn reject<M: RawStateMachine>(rejected: Rejected<NodeInput<M>>, status: &SharedStatus) {
     let (input, propose, read, members) = match rejected {
         Rejected::Full(input) => (
             input,
@@ -52,6 +50,9 @@ pub(super) fn reject<M: RawStateMachine>(
             ReadError::Stopped,
             MembersError::Stopped,
         ),
+    };
+    let NodeInput::Engine(input) = input else {
+        return;
     };
     match input {
         EngineInput::Propose(proposal) => proposal.waiter.fail(propose),
@@ -100,7 +101,6 @@ impl<T> Drop for GuardedResponder<T> {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take() {
             // A running replica drops work only if its queue is full.
-
             answer.send(Err(if self.status.is_running() {
                 ReadError::Busy
             } else {

@@ -13,14 +13,14 @@ use super::stop::panicked;
 use super::{Runtime, SharedCluster};
 use crate::clock;
 use crate::platform::coarse_uptime;
-use crate::skip::{PoisonEntries, SkipFacts, SkipMarkers, SkipStep, TRACE_FILE};
-use little_raft_engine::error::StopReason;
+use crate::skip::{PoisonEntries, SkipMarkers, SkipStep, TRACE_FILE};
+use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
-    APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, Job, LogWriter,
-    SnapshotRead,
+    APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
+    SnapshotJob,
 };
 
 /// The delay before a write to a full disk is retried.
@@ -66,14 +66,14 @@ pub(super) fn write_log<M: RawStateMachine>(
         }
         if outcome.flushed.is_some() {
             runtime.status.flushed(time);
-            runtime.observer.emit(&Event::Flushed(time));
+            runtime.status.emit(&Event::Flushed(time));
         }
         is_full = outcome.retry;
         outcome.for_each_input(|input| match input {
             Input::HasDiskSpace(has_space) => {
                 runtime.update_blocked(|blocked| blocked.log = !has_space)
             }
-            input => runtime.inbox.push(EngineInput::Raft(input)),
+            input => runtime.push(EngineInput::Raft(input)),
         });
     }
     log.run(runtime.log.drain())?;
@@ -90,7 +90,7 @@ pub(super) fn apply<M: RawStateMachine>(
     applier.retry_with(ApplyPause::new(runtime.clone()));
     if let Some(markers) = markers.filter(|markers| markers.is_tracing()) {
         let text = format!("applying is slow because it is traced; delete `{TRACE_FILE}` to stop");
-        runtime.observer.warn(text);
+        runtime.warn(text);
         applier.trace_with(markers.clone());
     }
     let mut works = VecDeque::new();
@@ -109,15 +109,14 @@ pub(super) fn apply<M: RawStateMachine>(
         },
         Ok(Err(reason)) | Err(reason) => reason,
     };
-    if matches!(
-        reason,
-        StopReason::Diverged { .. } | StopReason::CorruptState(_)
-    ) {
-        runtime.transfer_leadership_and_wait();
-    }
     // Record the stop reason before failing the remaining requests, because their callers may read
     // it from the status.
-    runtime.fail(reason);
+    match reason {
+        StopReason::Diverged { .. } | StopReason::CorruptState(_) => {
+            runtime.fail_after_transfer(reason)
+        }
+        _ => runtime.fail(reason),
+    }
     runtime.discard(works);
     Ok(())
 }
@@ -130,21 +129,13 @@ fn handle_poison_entries<M: RawStateMachine>(
 ) -> Result<bool, StopReason> {
     let mut entries = PoisonEntries::read(markers.clone())?;
     loop {
-        let status = runtime.status.get();
-        let facts = SkipFacts {
-            id: status.id,
-            members: &status.members,
-            has_leader: status.leader.is_some(),
-            readable: status.committed.min(status.durable),
-            election: status.election_timeout,
-            now: Duration::from_nanos(clock::monotonic()),
-        };
-        match entries.poll(applier, &facts)? {
+        let now = Duration::from_nanos(clock::monotonic());
+        match entries.poll(applier, &runtime.status.get(), now)? {
             SkipStep::Done => return Ok(true),
             _ if runtime.cancellation.is_cancelled() => return Ok(false),
             SkipStep::Wait => {}
-            SkipStep::Propose(command) => runtime.inbox.push(EngineInput::Skip(command)),
-            SkipStep::Warn(text) => runtime.observer.warn(text),
+            SkipStep::Propose(command) => runtime.push(EngineInput::Skip(command)),
+            SkipStep::Warn(text) => runtime.warn(text),
         }
         thread::sleep(SKIP_INTERVAL);
     }
@@ -189,24 +180,15 @@ fn report<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     done: ApplyOutcome<M>,
 ) {
-    if let Some(versions) = done.versions {
-        runtime.status.set_versions(&versions);
-        runtime.inbox.push(EngineInput::Versions(versions));
+    if let Some(EngineInput::Versions(versions)) = &done.input {
+        runtime.status.set_versions(versions);
     }
-    if let Some(applied) = done.applied {
-        runtime.inbox.push(EngineInput::Applied(applied));
-    }
-    if let Some((query, answer)) = done.answered {
-        let input = Input::Answer(query, answer);
-        runtime.inbox.push(EngineInput::Raft(input));
-    }
-    if let Some(to) = done.source_failed {
-        runtime.has_read(to, SnapshotRead::Failed);
-    }
+    let inputs = [done.input, done.applied.map(EngineInput::Applied)];
+    inputs.into_iter().flatten().for_each(|it| runtime.push(it));
     match done.job {
         None => {}
-        Some(Job::Save(base, snapshot)) => save(runtime, snapshots.clone(), base, snapshot),
-        Some(Job::Serve(to, source)) => runtime.read_snapshot(to, source),
+        Some(SnapshotJob::Save(base, snapshot)) => save(runtime, snapshots.clone(), base, snapshot),
+        Some(SnapshotJob::Serve(to, source)) => runtime.read_snapshot(to, source),
     }
 }
 
@@ -219,27 +201,27 @@ fn save<M: RawStateMachine>(
 ) {
     let started = runtime.spawn("raft-save-snapshot", move |runtime| {
         let saved = storage::save(&*snapshots, &base, &mut runtime.cancellation.wrap(snapshot));
-        if runtime.cancellation.is_cancelled() {
-            return Ok(());
-        }
-        if let Err(error) = &saved {
-            let at = base.position;
-            runtime.observer.warn(format!(
-                "cannot save a snapshot at {at}, so the log will keep growing: {error}"
-            ));
-        }
-        let base = saved
-            .map(|()| base)
-            .map_err(|error| error.to_string().into());
-        runtime.inbox.push(EngineInput::SnapshotSaved(base));
+        report_saved(runtime, saved.map(|()| base));
         Ok(())
     });
     if let Err(error) = started {
-        runtime.observer.warn(format!(
-            "cannot start a snapshot thread, so the log will keep growing: {error}"
-        ));
-        runtime
-            .inbox
-            .push(EngineInput::SnapshotSaved(Err(error.to_string().into())));
+        report_saved(runtime, Err(error.into()));
     }
+}
+
+fn report_saved<M: RawStateMachine>(
+    runtime: &Runtime<M>,
+    saved: Result<SnapshotMeta, StorageError>,
+) {
+    if runtime.cancellation.is_cancelled() {
+        return;
+    }
+    if let Err(error) = &saved {
+        runtime.warn(format!(
+            "cannot save a snapshot, so the log will keep growing: {error}"
+        ));
+    }
+    runtime.push(EngineInput::SnapshotSaved(
+        saved.map_err(|it| it.to_string().into()),
+    ));
 }

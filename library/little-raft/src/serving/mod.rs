@@ -182,17 +182,7 @@ fn other_cluster() -> Failure {
 }
 
 fn peer_info<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
-    let status = replica.status();
-    let peer_info = PeerReply {
-        cluster: status.cluster_id,
-        instance: status.instance,
-        token_hash: status.token_hash,
-        members: status.members.to_vec(),
-        version: replica.runtime().version(),
-        has_leader: status.leader.is_some(),
-        applied: status.applied,
-    };
-    peer_info.to_bytes()
+    PeerReply::new(&replica.status(), replica.runtime().version()).to_bytes()
 }
 
 fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {

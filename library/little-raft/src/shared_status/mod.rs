@@ -7,7 +7,7 @@ mod types;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use little_raft_core::{InstanceId, Membership, Raft, ReplicaId, State, Timing};
 
@@ -15,17 +15,21 @@ use self::connections::Connections;
 use self::latency::LatencyTracker;
 pub use self::types::{ApplyError, Follower, Status};
 use crate::clock;
+use crate::repair::Corruption;
 use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{Rejected, StopReason};
-use little_raft_engine::event::{Event, Repair};
+use little_raft_engine::event::{Event, Observer, Repair};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, Engine, Versions};
 
 /// The shared status of a replica. The replica's threads write it, and the replica's handles read
 /// it.
-pub(crate) struct SharedStatus {
+pub struct SharedStatus {
     inner: Mutex<Inner>,
+    pub(crate) observer: Observer,
+    /// Whether corruption is followed by a repair.
+    is_self_healing: bool,
 }
 
 /// The states of a replica's lifecycle.
@@ -70,9 +74,13 @@ struct Inner {
 }
 
 impl SharedStatus {
-    pub(crate) fn new(id: ReplicaId, timing: Timing) -> Self {
-        let inner = Mutex::new(Inner::new(id, timing));
-        Self { inner }
+    /// Returns the status of a replica that has not started.
+    pub fn new(id: ReplicaId, timing: Timing, observer: Observer, is_self_healing: bool) -> Self {
+        Self {
+            inner: Mutex::new(Inner::new(id, timing)),
+            observer,
+            is_self_healing,
+        }
     }
 
     /// Publishes the status of a new engine. The waiters are kept, and the revision keeps rising.
@@ -103,7 +111,8 @@ impl SharedStatus {
         });
     }
 
-    pub(crate) fn get(&self) -> Status {
+    /// Returns the current status.
+    pub fn get(&self) -> Status {
         self.lock().get()
     }
 
@@ -205,8 +214,15 @@ impl SharedStatus {
         self.evaluate_conditions();
     }
 
+    /// Reports an event, unless it repeats a recent one.
+    pub(crate) fn emit(&self, event: &Event) {
+        if self.record(event) {
+            self.observer.emit(event);
+        }
+    }
+
     /// Records what an event shows about the network, and returns whether to report the event.
-    pub(crate) fn record(&self, event: &Event) -> bool {
+    fn record(&self, event: &Event) -> bool {
         match event {
             Event::RoundTrip(id, time) => {
                 self.lock().latency.round_trips.insert(*id, *time);
@@ -232,31 +248,34 @@ impl SharedStatus {
         self.lock().out_of_contact()
     }
 
-    /// Publishes why the engine has ended, and the repair that follows, if any. Only the first call
-    /// for each engine has an effect and returns `true`.
-    pub(crate) fn engine_ended(&self, reason: StopReason, repair: Option<Repair>) -> bool {
-        self.change(|inner| {
-            let is_first = matches!(inner.phase, Phase::Opening | Phase::Running);
-            if is_first {
-                inner.end(match repair {
-                    Some(repair) => Phase::Repairing(reason, repair),
-                    None => Phase::Stopped(reason),
-                });
-            }
-            is_first
-        })
+    /// Publishes why the engine stops. A repair follows if the reason is corruption. Only the first
+    /// call for each engine has an effect.
+    pub fn engine_stopped(&self, reason: StopReason) {
+        let corruption = Corruption::of(&reason).filter(|_| self.is_self_healing);
+        let phase = match corruption {
+            Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), SystemTime::now())),
+            None => Phase::Stopped(reason),
+        };
+        self.enter(phase, |old| matches!(old, Phase::Opening | Phase::Running));
     }
 
-    /// Publishes the final stop reason, even during a repair. Returns `false` if there already is
-    /// one.
-    pub(crate) fn stopped(&self, reason: StopReason) -> bool {
-        self.change(|inner| {
-            let is_first = !matches!(inner.phase, Phase::Stopped(_));
-            if is_first {
-                inner.end(Phase::Stopped(reason));
-            }
-            is_first
-        })
+    /// Publishes the final stop reason, even during a repair, unless there already is one.
+    pub(crate) fn stopped(&self, reason: StopReason) {
+        self.enter(Phase::Stopped(reason), |old| {
+            !matches!(old, Phase::Stopped(_))
+        });
+    }
+
+    /// Enters a phase without an engine, if `may_leave` accepts the current phase.
+    fn enter(&self, phase: Phase, may_leave: fn(&Phase) -> bool) {
+        let event = match &phase {
+            Phase::Stopped(reason) => Some(Event::Stopped(reason.clone())),
+            _ => None,
+        };
+        let has_changed = self.change(|inner| may_leave(&inner.phase) && inner.enter(phase));
+        if let Some(event) = event.filter(|_| has_changed) {
+            self.observer.emit(&event);
+        }
     }
 
     /// Publishes the reason why the repair is waiting for the other members.
@@ -317,11 +336,12 @@ impl Inner {
         matches!(self.phase, Phase::Running)
     }
 
-    fn end(&mut self, phase: Phase) {
+    fn enter(&mut self, phase: Phase) -> bool {
         self.phase = phase;
         self.status.leader = None;
         self.status.state = State::Follower;
         self.status.followers.clear();
+        true
     }
 
     fn publish(&mut self, raft: &Raft, rejected: Option<&Rejected>, time_ahead: u64) {
@@ -419,12 +439,12 @@ fn replace<T: PartialEq>(field: &mut T, value: T) -> bool {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     /// Returns the status of a newly started replica with the given applied index.
     fn shared(applied: u64) -> SharedStatus {
-        let shared = SharedStatus::new(ReplicaId(1), Timing::default());
+        let id = ReplicaId(1);
+        let shared = SharedStatus::new(id, Timing::default(), Observer::new(id, None), false);
         shared.lock().applier.applied = Arc::new(applied.into());
         shared
     }

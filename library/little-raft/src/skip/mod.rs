@@ -11,10 +11,8 @@
 mod markers;
 
 use std::collections::BTreeMap;
-
 use std::time::Duration;
 
-use little_raft_core::{Member, ReplicaId};
 use little_raft_engine::error::{EntryId, StopReason, StorageError};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Agreement, Applier, SkipCommand};
@@ -22,6 +20,7 @@ use little_raft_engine::{Agreement, Applier, SkipCommand};
 pub(crate) use self::markers::TRACE_FILE;
 use self::markers::unusable;
 pub use self::markers::{SkipMarker, SkipMarkers};
+use crate::shared_status::Status;
 
 /// The number of election timeouts that a replica waits for a skip decision before it retries the
 /// entry.
@@ -36,23 +35,6 @@ pub struct PoisonEntries {
     remaining: BTreeMap<EntryId, SkipMarker>,
     /// The wait for a decision about the first of them.
     wait: Option<Wait>,
-}
-
-/// The facts about a replica that a skip decision depends on.
-pub struct SkipFacts<'a> {
-    /// The replica's id.
-    pub id: ReplicaId,
-    /// Its latest membership.
-    pub members: &'a [Member],
-    /// Whether it has a leader.
-    pub has_leader: bool,
-    /// The last index that is both committed and durable. Beyond the durable index, the storage may
-    /// still hold entries that have been replaced.
-    pub readable: u64,
-    /// The election timeout.
-    pub election: Duration,
-    /// The time on a monotonic clock.
-    pub now: Duration,
 }
 
 /// The result of [`PoisonEntries::poll`].
@@ -94,7 +76,7 @@ impl PoisonEntries {
     }
 
     /// Determines which entries the applier must skip. The applier must not run until this returns
-    /// [`SkipStep::Done`].
+    /// [`SkipStep::Done`]. `now` is the time on a monotonic clock.
     ///
     /// # Errors
     /// Fails if the markers or the log cannot be accessed, or if the previous process has aborted at
@@ -102,7 +84,8 @@ impl PoisonEntries {
     pub fn poll<M: RawStateMachine>(
         &mut self,
         applier: &mut Applier<M>,
-        facts: &SkipFacts<'_>,
+        status: &Status,
+        now: Duration,
     ) -> Result<SkipStep, StopReason> {
         while let Some((&entry, &marker)) = self.remaining.first_key_value() {
             if entry.position.index <= applier.applied().index {
@@ -113,7 +96,7 @@ impl PoisonEntries {
             } else if marker == SkipMarker::Skipped {
                 applier.skip(entry);
             } else {
-                match self.await_decision(entry, applier, facts)? {
+                match self.await_decision(entry, applier, status, now)? {
                     SkipStep::Done => self.wait = None,
                     step => return Ok(step),
                 }
@@ -127,11 +110,13 @@ impl PoisonEntries {
         &mut self,
         entry: EntryId,
         applier: &mut Applier<M>,
-        facts: &SkipFacts<'_>,
+        status: &Status,
+        now: Duration,
     ) -> Result<SkipStep, StopReason> {
         let markers = &self.markers;
-        let wait = self.wait.get_or_insert_with(|| Wait::new(entry, facts.now));
-        match wait.read_log(applier, facts.readable) {
+        let wait = self.wait.get_or_insert_with(|| Wait::new(entry, now));
+        // Beyond the durable index, the storage may still hold entries that have been replaced.
+        match wait.read_log(applier, status.committed.min(status.durable)) {
             // A snapshot has replaced the entry.
             Err(StorageError::Compacted(_)) => {
                 markers
@@ -149,7 +134,7 @@ impl PoisonEntries {
         }
         let marker = markers.of(entry).map_err(unusable)?;
         if marker == Some(SkipMarker::Agreed) {
-            let step = wait.request_skip(entry, facts);
+            let step = wait.request_skip(entry, status, now);
             if let SkipStep::Propose(_) = step {
                 // The operator's tool may not have synced the marker yet. If the marker were lost, this
                 // replica could apply the entry after agreeing to skip it.
@@ -159,7 +144,7 @@ impl PoisonEntries {
         }
         // Retry the entry eventually, because the binary may have been fixed. If an operator has
         // just agreed to skip it, the `Failed` marker has been renamed and cannot be removed.
-        let is_over = facts.now >= wait.began + RETRY_AFTER_TIMEOUTS * facts.election;
+        let is_over = now >= wait.began + RETRY_AFTER_TIMEOUTS * status.election_timeout;
         if is_over
             && (marker.is_none()
                 || markers
@@ -201,18 +186,18 @@ impl Wait {
     }
 
     /// Returns the next step of a replica that has agreed to skip the entry.
-    fn request_skip(&mut self, entry: EntryId, facts: &SkipFacts<'_>) -> SkipStep {
+    fn request_skip(&mut self, entry: EntryId, status: &Status, now: Duration) -> SkipStep {
         // The proposal may be lost, so repeat it until it appears in the log.
-        let may_propose = facts.has_leader && facts.now >= self.propose_at;
-        let missing = self.agreement.missing(facts.id, facts.members);
+        let may_propose = status.leader.is_some() && now >= self.propose_at;
+        let missing = self.agreement.missing(status.id, &status.members);
         if let Some(command) = missing.filter(|_| may_propose) {
-            self.propose_at = facts.now + facts.election;
+            self.propose_at = now + status.election_timeout;
             return SkipStep::Propose(command);
         }
-        if facts.now < self.warned_at + WARN_AFTER_TIMEOUTS * facts.election {
+        if now < self.warned_at + WARN_AFTER_TIMEOUTS * status.election_timeout {
             return SkipStep::Wait;
         }
-        self.warned_at = facts.now;
+        self.warned_at = now;
         SkipStep::Warn(format!(
             "applying is paused until a majority agrees to skip entry {entry}; if the other \
              replicas have applied that entry, replace this replica"

@@ -4,23 +4,22 @@ use std::borrow::Cow;
 use std::fmt::Debug;
 use std::io::{self, Read};
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use little_raft::Context;
 use little_raft::cluster::{Membership, Message};
 use little_raft::error::{ProposeError, ReadError, StopReason};
-
-use little_raft::internals::PeerReply;
+use little_raft::internals::{NodeInput, PeerReply, SharedStatus};
 use little_raft::raw::Bytes;
 use little_raft::raw::{Encoding, RawStateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Now, Raft};
-use little_raft_engine::identity::token_hash;
 use little_raft_engine::raw::Kind;
-use little_raft_engine::{EngineInput, ReadTask};
+use little_raft_engine::{EngineInput, ReadTask, Scrubber};
 
 use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;
-use super::node::TOKEN;
+use super::node::AnyNode;
 use super::probe::Probe;
 use super::progress::Progress;
 use super::replica::{Part, Replica, StepOutput};
@@ -47,29 +46,41 @@ macro_rules! each {
 
 impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     pub(super) fn raft(&self) -> &Raft {
-        each!(self, replica => replica.engine.raft())
+        each!(self, replica => replica.raft())
+    }
+
+    pub(super) fn status(&self) -> &Arc<SharedStatus> {
+        each!(self, replica => replica.node.status())
     }
 
     /// Returns the description that the replica gives to its peers.
     pub(super) fn peer_info(&self) -> PeerReply {
-        let raft = self.raft();
-        PeerReply {
-            cluster: raft.config().cluster,
-            instance: raft.instance(),
-            token_hash: Some(token_hash(TOKEN)),
-            members: raft.membership().members.clone(),
-            version: String::new(),
-            has_leader: raft.leader().is_some(),
-            applied: self.applied(),
+        PeerReply::new(&self.status().get(), String::new())
+    }
+
+    /// Stops the engine, and returns the node.
+    pub(super) fn into_node(mut self, reason: StopReason) -> AnyNode<M> {
+        each!(&mut self, replica => drop(replica.node.stop_engine(reason)));
+        match self {
+            Self::Full(replica) => AnyNode::Full(Box::new(replica.node)),
+            Self::Witness(replica) => AnyNode::Witness(Box::new(replica.node)),
         }
     }
 
+    pub(super) fn pause_snapshot(&mut self) {
+        each!(self, replica => replica.files.pause_snapshot());
+    }
+
+    pub(super) fn scrubber(&mut self) -> &mut Scrubber {
+        each!(self, replica => &mut replica.scrubber)
+    }
+
     pub(super) fn destination(&self, message: &Message) -> Option<Cow<'_, str>> {
-        each!(self, replica => replica.engine.destination(message))
+        each!(self, replica => replica.running().engine.destination(message))
     }
 
     pub(super) fn stop_notices(&self) -> Vec<Message> {
-        each!(self, replica => replica.engine.stop_notices().map(|it| *it).collect())
+        each!(self, replica => replica.running().engine.stop_notices().map(|it| *it).collect())
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -77,11 +88,11 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn membership(&self) -> &Membership {
-        each!(self, replica => replica.engine.raft().membership())
+        each!(self, replica => replica.raft().membership())
     }
 
     pub(super) fn open_requests(&self) -> usize {
-        each!(self, replica => replica.engine.open())
+        each!(self, replica => replica.running().engine.open())
     }
 
     pub(super) fn installs(&self) -> u64 {
@@ -89,12 +100,12 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn deadline(&self) -> Option<u64> {
-        each!(self, replica => replica.scheduler.deadline(&replica.engine))
+        each!(self, replica => replica.running().deadline())
     }
 
     /// Returns how far the cluster time is ahead of the replica's monotonic clock.
     pub(super) fn time_ahead(&self) -> u64 {
-        each!(self, replica => replica.engine.time_ahead())
+        each!(self, replica => replica.running().engine.time_ahead())
     }
 
     /// Returns the background tasks that the replica runs as leader.
@@ -165,12 +176,19 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         }
     }
 
-    pub(super) fn give(&mut self, input: EngineInput<Probe<M>>) {
-        match self {
-            Self::Full(replica) => replica.give(input),
-            Self::Witness(replica) => for_witness(input)
+    pub(super) fn give(&mut self, input: impl Into<NodeInput<Probe<M>>>) {
+        match (self, input.into()) {
+            (Self::Full(replica), input) => replica.give(input),
+            (Self::Witness(replica), NodeInput::Engine(input)) => for_witness(input)
                 .into_iter()
-                .for_each(|input| replica.give(input)),
+                .for_each(|it| replica.give(it)),
+            (Self::Witness(replica), NodeInput::Stop(why)) => replica.give(NodeInput::Stop(why)),
+            (Self::Witness(replica), NodeInput::Request(job)) => {
+                replica.give(NodeInput::Request(job))
+            }
+            (Self::Witness(replica), NodeInput::Finished(job, is_complete)) => {
+                replica.give(NodeInput::Finished(job, is_complete))
+            }
         }
     }
 
@@ -198,10 +216,10 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
             Self::Full(replica) => return replica.run(part, now, random),
             Self::Witness(replica) => replica,
         };
-        let raft = witness.engine.raft();
+        let raft = witness.raft();
         let (base, last) = (raft.base().index, raft.last().index);
         let mut output = witness.run(part, now, random)?;
-        let begins = witness.engine.raft().base().index;
+        let begins = witness.raft().base().index;
         let hands_over = |message: &Message| matches!(message.body, Body::TimeoutNow);
         if output.messages.iter().any(hands_over) {
             output.noted = Some("witness transferred leadership");

@@ -6,7 +6,6 @@
 use std::fmt::Debug;
 
 use little_raft::cluster::ReplicaId;
-use little_raft::internals::Step;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::message::Body;
 use little_raft_core::{Change, Now};
@@ -47,7 +46,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             durable: &Durable::default(),
             seed,
         };
-        let Step::Opened((running, _)) = self.new_node(id, &disk).advance(&clone) else {
+        let Ok((running, _)) = self.new_node(id, &disk).advance(&clone) else {
             return;
         };
         self.checks.begin_clone();

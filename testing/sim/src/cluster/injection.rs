@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::cluster::ReplicaId;
+use little_raft::error::StopReason;
+use little_raft::internals::NodeInput;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::message::{Body, RequestVote, VoteKind};
 use little_raft_core::{Change, Input, Position, Role};
@@ -118,7 +120,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Transfer => self.hand_over(id),
             Fault::Members => self.change_members(id),
             Fault::Timing => self.change_timing(id),
-            Fault::Stop => self.begin_to_stop(id),
+            Fault::Stop => self.give(id, NodeInput::Stop(StopReason::Requested)),
             Fault::Wipe => self.wipe(id),
             Fault::Rot => self.rot(id),
             Fault::LostMajority => self.lose_majority(),

@@ -190,8 +190,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
-        let (writer, recorded) = self.hosts[&id].member_file.as_ref()?;
-        (!writer.has_failed()).then_some(&recorded.as_ref()?.members)
+        Some(&self.hosts[&id].member_file.as_ref()?.written()?.members)
     }
 
     /// Records that a replica has started. If it had lost only its state, it has fetched a snapshot

@@ -2,27 +2,29 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::io;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft::error::{StartError, StorageError};
 use little_raft::internals::{
-    Bootstrap, ClusterCheck, Corruption, Host, MemberFileWriter, Node, OwnView, PeerReply, Peers,
-    Settings, Step,
+    Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
+    PoisonEntries, Settings, SharedStatus, Step,
 };
 use little_raft::raw::RawStateMachine;
 use little_raft::storage::Storage;
-use little_raft_core::{Config, Input, Member, Membership, Now};
-use little_raft_engine::EngineInput;
+use little_raft_core::{Config, Member, Now, ReplicaId};
+use little_raft_engine::event::Observer;
+use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
 
 use super::any_replica::{AnyReplica, WitnessMachine};
 use super::checks::Durable;
 use super::disk::SimDisk;
 use super::peers::SimPeers;
 use super::probe::Probe;
-use super::replica::Replica;
-use super::world::{SimEvent, World, time};
-use crate::clock::SECOND;
+use super::replica::{Replica, Setup, skip_markers};
+use super::world::{World, time};
 
 /// The cluster token of all simulated replicas.
 pub(super) const TOKEN: &str = "simulated";
@@ -44,8 +46,8 @@ pub(super) struct SimHost<'w, 'a, M: RawStateMachine<Response: Debug>> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
-    /// Takes steps until one has an outcome, and starts the engine if the storage is open.
-    pub(super) fn advance(&mut self, host: &SimHost<'_, '_, M>) -> Step<Started<M>> {
+    /// Takes steps until the engine has started, or else returns the node and its last step.
+    pub(super) fn advance(self, host: &SimHost<'_, '_, M>) -> Result<Started<M>, (Self, Step)> {
         let full = || {
             host.peers
                 .world
@@ -54,8 +56,8 @@ impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
         };
         let witness = || Ok(WitnessMachine(PhantomData));
         match self {
-            Self::Full(node) => host.advance(node, &full, AnyReplica::Full),
-            Self::Witness(node) => host.advance(node, &witness, AnyReplica::Witness),
+            Self::Full(node) => host.advance(node, &full, AnyReplica::Full, Self::Full),
+            Self::Witness(node) => host.advance(node, &witness, AnyReplica::Witness, Self::Witness),
         }
     }
 
@@ -83,59 +85,46 @@ type Factory<'f, N> = &'f dyn Fn() -> Result<N, StorageError>;
 impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
     fn advance<N: RawStateMachine>(
         &self,
-        node: &mut Node<N>,
+        mut node: Box<Node<N>>,
         factory: Factory<'_, N>,
-        wrap: fn(Box<Replica<N>>) -> AnyReplica<M>,
-    ) -> Step<Started<M>> {
-        let (world, mut host) = (self.peers.world, WithFactory(self, factory));
+        started: fn(Box<Replica<N>>) -> AnyReplica<M>,
+        waiting: fn(Box<Node<N>>) -> AnyNode<M>,
+    ) -> Result<Started<M>, (AnyNode<M>, Step)> {
+        let mut host = TypedHost(self, factory, None);
         let mut step = Step::Continue;
         while matches!(step, Step::Continue) {
             step = node.step(&mut host);
         }
-        step.and_then(|mut opened| {
-            opened.config = Config {
-                timing: world.timing,
-                leases: world.leases,
-                seed: self.seed,
-                ..world.environment.limit(opened.config)
-            };
-            let (setup, writer) = (
-                &world.hosts[&self.peers.id].setup,
-                opened.member_file.take(),
-            );
-            let is_recovered = opened.is_recovered;
-            let mut replica = Replica::start(self.disk, setup, *opened, host.now())?;
-            let (id, address) = (self.peers.id, world.network.address_of(self.peers.id));
-            let mut members = setup.bootstrap.initial_members.clone();
-            members.retain(|member| !is_recovered && member.id.0 != id);
-            members.push(Member::voter(id, address.clone()));
-            let own = world.has_addresses().then_some(address);
-            replica
-                .engine
-                .configure_addresses(host.now(), own, &members);
-            Ok((wrap(Box::new(replica)), writer))
-        })
+        let Some((workers, poison, writer)) = host.2.take() else {
+            return Err((waiting(node), step));
+        };
+        let replica = Replica::new(*node, workers, poison, self.disk, host.setup(), host.now());
+        Ok((started(Box::new(replica)), writer))
     }
 }
 
-struct WithFactory<'h, 'w, 'a, M: RawStateMachine<Response: Debug>, N>(
+/// A host with the factory of a state machine, and the workers of the engine once it has started.
+struct TypedHost<'h, 'w, 'a, M: RawStateMachine<Response: Debug>, N: RawStateMachine>(
     &'h SimHost<'w, 'a, M>,
     Factory<'h, N>,
+    Option<(Workers<N>, PoisonEntries, Option<MemberFileWriter>)>,
 );
 
-impl<M: RawStateMachine<Response: Debug>, N> WithFactory<'_, '_, '_, M, N> {
-    fn host(&self) -> &super::world::Host<M> {
-        &self.0.peers.world.hosts[&self.0.peers.id]
+impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> TypedHost<'_, '_, '_, M, N> {
+    fn setup(&self) -> &Setup {
+        &self.0.peers.world.hosts[&self.0.peers.id].setup
     }
 }
 
-impl<M: RawStateMachine<Response: Debug>, N> Host<N> for WithFactory<'_, '_, '_, M, N> {
+impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> Host<N>
+    for TypedHost<'_, '_, '_, M, N>
+{
     fn create_machine(&mut self) -> Result<N, StorageError> {
         self.1()
     }
 
     fn storage(&mut self) -> Box<dyn Storage> {
-        self.host().setup.storage(self.0.disk, self.0.durable)
+        self.setup().storage(self.0.disk, self.0.durable)
     }
 
     fn probe(&self, to: &BTreeSet<String>, _: Duration) -> Result<Vec<PeerReply>, StartError> {
@@ -144,29 +133,68 @@ impl<M: RawStateMachine<Response: Debug>, N> Host<N> for WithFactory<'_, '_, '_,
 
     /// The simulated operator has already added the member, and provides the cluster id.
     fn join(&self) -> Result<u64, StartError> {
-        Ok(self.host().setup.bootstrap.cluster)
+        Ok(self.setup().bootstrap.cluster)
     }
 
     fn peers(&self) -> impl Peers {
         &self.0.peers
     }
 
+    fn create_engine(
+        &mut self,
+        replica: StartingReplica,
+        machine: N,
+        config: Config,
+    ) -> Result<(Engine<N>, Workers<N>), StartError> {
+        let (world, seed, setup, now) = (self.0.peers.world, self.0.seed, self.setup(), self.now());
+        let config = Config {
+            timing: world.timing,
+            leases: world.leases,
+            seed,
+            ..world.environment.limit(config)
+        };
+        let random = (seed >> 32) as u32;
+        let engine = EngineConfig {
+            random,
+            ..setup.engine
+        };
+        let (mut engine, workers) = replica.begin(machine, config, engine, setup.applier, now)?;
+        if setup.is_recorded {
+            engine.record(now);
+        }
+        Ok((engine, workers))
+    }
+
+    fn start_workers(
+        &mut self,
+        workers: Workers<N>,
+        member_file: Option<MemberFileWriter>,
+    ) -> Result<(), StartError> {
+        let poison = PoisonEntries::read(skip_markers(self.0.disk)).map_err(io::Error::other);
+        self.2 = Some((workers, poison.map_err(StorageError::from)?, member_file));
+        Ok(())
+    }
+
     fn new_directory_id(&self) -> u64 {
-        self.host().setup.bootstrap.directory_id
+        self.setup().bootstrap.directory_id
     }
 
     fn now(&self) -> Now {
-        time(self.0.peers.world.now, self.host())
+        let SimPeers { world, id, .. } = self.0.peers;
+        time(world.now, &world.hosts[&id])
     }
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn new_node(&self, id: u64, disk: &SimDisk) -> AnyNode<M> {
         let (bootstrap, healing) = (self.plan_bootstrap(id), self.healing_on(id, disk));
+        let observer = Observer::new(ReplicaId(id), None);
+        let status = SharedStatus::new(ReplicaId(id), self.timing, observer, healing.is_some());
+        let status = Arc::new(status);
         if self.hosts[&id].setup.is_witness {
-            AnyNode::Witness(Box::new(Node::new(bootstrap, healing)))
+            AnyNode::Witness(Box::new(Node::new(bootstrap, healing, status)))
         } else {
-            AnyNode::Full(Box::new(Node::new(bootstrap, healing)))
+            AnyNode::Full(Box::new(Node::new(bootstrap, healing, status)))
         }
     }
 
@@ -180,10 +208,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             None => (1..id).collect(),
         };
         peers.retain(|peer| *peer != id);
+        let address = self.network.address_of(id);
+        let mut members = setup.bootstrap.initial_members.clone();
+        members.retain(|member| member.id.0 != id);
+        members.push(Member::voter(id, address.clone()));
         Bootstrap {
+            members,
+            advertised: self.has_addresses().then(|| address.clone()),
             settings: Settings {
                 id: setup.bootstrap.replica,
-                address: self.network.address_of(id),
+                address,
                 token: TOKEN.into(),
                 initial_members,
             },
@@ -208,31 +242,47 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .collect()
     }
 
-    pub(super) fn check_cluster(&mut self, id: u64, start: u64) {
-        let host = &self.hosts[&id];
-        let running = host.running.as_ref().filter(|_| host.start == start);
-        let (Some(raft), Some((writer, _))) = (running.map(AnyReplica::raft), &host.member_file)
-        else {
-            return;
-        };
-        let view = || OwnView {
-            members: Membership {
-                instance: raft.instance(),
-                ..raft.membership().clone()
-            },
-            is_unused: raft.last().index == 0 && raft.leader().is_none(),
-        };
-        match self
-            .plan_bootstrap(id)
-            .check_cluster(writer, view, |to| self.probe(id, to))
-        {
-            ClusterCheck::Passed => {}
-            ClusterCheck::WrongCluster => return self.begin_repair(id, Corruption::WrongCluster),
-            ClusterCheck::Duplicate(peer) => {
-                self.reach("duplicate of a restored cluster stopped");
-                self.give(id, EngineInput::Raft(Input::FoundOriginal(peer)));
+    /// Runs a job of a running node, which takes no simulated time.
+    pub(super) fn run_job(&mut self, id: u64, job: Job) {
+        let is_complete = match job {
+            _ if self.hosts[&id].running.is_none() => return,
+            Job::RecordMembers => self.record_members(id),
+            Job::CheckCluster => self.check_cluster(id),
+            Job::Scrub => self.scan(id).is_none(),
+            Job::PauseSnapshot => {
+                self.host(id)
+                    .running
+                    .iter_mut()
+                    .for_each(AnyReplica::pause_snapshot);
+                true
             }
+        };
+        self.give(id, NodeInput::Finished(job, is_complete));
+    }
+
+    fn record_members(&mut self, id: u64) -> bool {
+        let now = Duration::from_nanos(time(self.now, &self.hosts[&id]).wall);
+        let host = self.host(id);
+        let (running, writer) = (host.running.as_ref(), host.member_file.as_mut());
+        let is_complete = running
+            .zip(writer)
+            .is_none_or(|(it, writer)| writer.record(it.status(), now));
+        self.check_old_data(id);
+        is_complete
+    }
+
+    fn check_cluster(&mut self, id: u64) -> bool {
+        let host = &self.hosts[&id];
+        let (Some(running), Some(writer)) = (&host.running, &host.member_file) else {
+            return true;
+        };
+        let (status, bootstrap) = (running.status().get(), self.plan_bootstrap(id));
+        if let Some(input) = bootstrap.check_cluster(writer, &status, |to| self.probe(id, to)) {
+            if let NodeInput::Engine(_) = input {
+                self.reach("duplicate of a restored cluster stopped");
+            }
+            self.give(id, input);
         }
-        self.at(SECOND, SimEvent::CheckCluster { id, start });
+        status.last > 0
     }
 }

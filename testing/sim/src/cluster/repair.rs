@@ -17,13 +17,10 @@ use super::any_replica::AnyReplica;
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
 use super::fault::Fault;
 use super::lost_data::LOG_DIR;
-use super::node::{AnyNode, SimHost, Started};
+use super::node::{AnyNode, SimHost};
 use super::peers::{DemotionRequest, SimPeers};
-use super::world::{SimEvent, World, time};
+use super::world::{SimEvent, World};
 use crate::clock::MILLI;
-
-/// The time between two attempts.
-const RETRY_NANOS: u64 = 100 * MILLI;
 
 /// A repair that a stopped member is attempting.
 pub(super) struct Repair {
@@ -52,39 +49,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .then(|| healing.options(options))
     }
 
-    pub(super) fn wall_time(&self, id: u64) -> Duration {
-        Duration::from_nanos(time(self.now, &self.hosts[&id]).wall)
-    }
-
-    /// Passes a running replica's membership to the writer of its member file, if it has changed.
-    pub(super) fn update_member_file(&mut self, id: u64) {
-        let now = self.wall_time(id);
-        let host = self.host(id);
-        let (Some(running), Some((writer, recorded))) = (&host.running, &mut host.member_file)
-        else {
-            return;
-        };
-        let (members, instance) = (running.membership(), running.raft().instance());
-        let is_recorded =
-            |it: &Membership| (&it.members, it.instance) == (&members.members, instance);
-        if writer.has_failed() || !recorded.as_ref().is_some_and(is_recorded) {
-            let members = Membership {
-                instance,
-                ..members.clone()
-            };
-            *recorded = Some(members.clone());
-            writer.update(members, now);
-            self.check_old_data(id);
-        }
-    }
-
     pub(super) fn begin_repair(&mut self, id: u64, corruption: Corruption) {
         self.log_event(format!("{id} begins a repair: {corruption:?}"));
         let running = self.hosts[&id].running.as_ref();
         self.send_from(id, running.map_or(Vec::new(), AnyReplica::stop_notices));
         let began = self.now;
         let host = self.host(id);
-        host.running = None;
+        if let Some(running) = host.running.take() {
+            host.node = Some(running.into_node(corruption.stop_reason()));
+        }
         let node = host.node.as_mut().expect("node should exist");
         if node.corruption() != Some(&corruption) {
             node.repair(corruption);
@@ -104,7 +77,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(mut repair) = host.repair.take_if(|_| is_current) else {
             return;
         };
-        let Some(mut node) = host.node.take_if(|node| node.corruption().is_some()) else {
+        let Some(node) = host.node.take_if(|node| node.corruption().is_some()) else {
             return self.open(id);
         };
         let (corruption, is_fetching) = (node.corruption().cloned(), node.is_fetching());
@@ -117,7 +90,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.hosts[&id].durable.forget();
         }
         let before = self.log_files(id);
-        let step = self.run_attempt(id, &mut node, &mut repair);
+        let (node, step) = self.run_attempt(id, node, &mut repair);
         self.host(id).node = Some(node);
         if !is_fetching && self.log_files(id) != before {
             self.check_demoted(id);
@@ -132,13 +105,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         match step {
             Step::Repaired => self.finish_step(id, repair, is_fetching),
-            Step::Waiting(why) => {
+            Step::Waiting(why, delay) => {
                 if let Some(Corruption::Diverged(_)) = corruption {
                     self.note_known_divergence(id);
                 }
                 let host = self.host(id);
                 (host.last_error, host.repair) = (why, Some(repair));
-                self.at(RETRY_NANOS, SimEvent::AttemptRepair { id, start });
+                self.at(
+                    delay.as_nanos() as u64,
+                    SimEvent::AttemptRepair { id, start },
+                );
                 let may_stop = self.injects_faults && self.faults.allows(Fault::Stop);
                 if may_stop && self.random.chance(20) {
                     self.reach("replica stopped during a repair");
@@ -153,9 +129,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn run_attempt(
         &mut self,
         id: u64,
-        node: &mut AnyNode<M>,
+        node: AnyNode<M>,
         repair: &mut Repair,
-    ) -> Step<Started<M>> {
+    ) -> (AnyNode<M>, Step) {
         let answer = repair.demotion.take_if(|pending| pending.is_ready());
         let is_noisy = self.injects_faults && self.random.chance(200);
         let peers = SimPeers {
@@ -175,7 +151,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(request) = request.filter(|_| repair.demotion.is_none()) {
             repair.demotion = Some(self.request_demotion(request));
         }
-        outcome
+        outcome.err().expect("an attempt should start no engine")
     }
 
     fn request_demotion(&mut self, request: DemotionRequest) -> Pending<Membership, MembersError> {

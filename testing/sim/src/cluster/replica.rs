@@ -1,4 +1,4 @@
-//! A simulated replica, made of the real engine, log writer, file reader and applier. In production
+//! A simulated replica, made of the real node, log writer, file reader and applier. In production
 //! these components run on separate threads. Here the simulator schedules them, one work item at a
 //! time.
 
@@ -12,20 +12,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
-use little_raft::error::{StartError, StopReason, StorageError};
+use little_raft::error::{StopReason, StorageError};
 use little_raft::internals::{
-    Campaign, Opened, PoisonEntries, SkipFacts, SkipMarkers, SkipStep, WalStorage, staged,
+    Campaign, Job, Node, NodeInput, PoisonEntries, Running, SkipMarkers, SkipStep, WalStorage,
 };
 use little_raft::raw::RawStateMachine;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
-use little_raft_core::{Entry, Input, Now};
+use little_raft_core::{Entry, Input, Now, Raft};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
-    Applier, ApplierConfig, ApplyWork, ChunkReader, Engine, EngineConfig, EngineInput, FileWork,
-    FileWorker, FullSnapshot, Job, LogWork, LogWriter, ReadTask, RecordingChunk, ReplicaParts,
-    Scheduler, Scrubber, SnapshotLabel, SnapshotRead, Source, SourceRequest, StoredChunk,
+    Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
+    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, RecordingChunk, Scrubber, SnapshotJob,
+    SnapshotLabel, SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
@@ -91,10 +91,9 @@ impl Setup {
 }
 
 pub(super) struct Replica<M: RawStateMachine> {
-    pub(super) engine: Engine<M>,
-    pub(super) scheduler: Scheduler<M>,
+    pub(super) node: Node<M>,
     log: LogWriter,
-    files: FileWorker,
+    pub(super) files: FileWorker,
     pub(super) scrubber: Scrubber,
     applier: Applier<M>,
     markers: SkipMarkers,
@@ -104,7 +103,7 @@ pub(super) struct Replica<M: RawStateMachine> {
     chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
     began: u64,
-    inbox: VecDeque<EngineInput<M>>,
+    inbox: VecDeque<NodeInput<M>>,
     /// Whether a deadline has passed.
     is_woken: bool,
     writes: Vec<LogWork>,
@@ -168,7 +167,7 @@ struct Read {
 #[derive(Default)]
 pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
-    pub(super) foreign_peers: Vec<String>,
+    pub(super) jobs: Vec<Job>,
     pub(super) write: Option<Write>,
     /// The next part of the flight recording.
     pub(super) record: Option<RecordingChunk>,
@@ -189,43 +188,24 @@ pub(super) struct StepOutput {
 }
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Starts a replica on this disk.
-    pub(super) fn start(
+    /// Takes over a node whose engine has started.
+    pub(super) fn new(
+        node: Node<M>,
+        workers: Workers<M>,
+        poison: PoisonEntries,
         disk: &SimDisk,
         setup: &Setup,
-        opened: Opened<M>,
         now: Now,
-    ) -> Result<Self, StartError> {
-        let mut engine = setup.engine;
-        engine.random = (opened.config.seed >> 32) as u32;
-        let parts = opened
-            .replica
-            .begin(opened.machine, opened.config, engine, setup.applier, now);
-        let ReplicaParts {
-            mut engine,
-            log,
-            mut files,
-            applier,
-            snapshots,
-            scrubber,
-        } = parts?;
-        files.snapshots = staged(snapshots.clone(), applier.machine());
-        let markers = skip_markers(disk);
-        let poison = PoisonEntries::read(markers.clone()).map_err(io::Error::other);
-        let poison = Some(poison.map_err(StorageError::from)?).filter(|it| !it.is_empty());
-        if setup.is_recorded {
-            engine.record(now);
-        }
-        Ok(Self {
-            engine,
-            scheduler: Scheduler::default(),
-            log,
-            files,
-            scrubber,
-            applier,
-            markers,
-            poison,
-            snapshots,
+    ) -> Self {
+        Self {
+            node,
+            log: workers.log,
+            files: workers.files,
+            scrubber: workers.scrubber,
+            applier: workers.applier,
+            snapshots: workers.snapshots,
+            markers: skip_markers(disk),
+            poison: Some(poison).filter(|it| !it.is_empty()),
             chunk_bytes: setup.chunk_bytes,
             began: now.monotonic,
             inbox: VecDeque::new(),
@@ -244,19 +224,27 @@ impl<M: RawStateMachine> Replica<M> {
             reported: None,
             on_duty: None,
             player: Player::default(),
-        })
+        }
+    }
+
+    pub(super) fn running(&self) -> &Running<M> {
+        self.node.running().expect("engine should be running")
+    }
+
+    pub(super) fn raft(&self) -> &Raft {
+        self.running().engine.raft()
     }
 
     pub(super) fn progress(&self) -> Progress {
-        Progress::of(self.engine.raft(), self.began)
+        Progress::of(self.raft(), self.began)
     }
 
     pub(super) fn wake(&mut self) {
         self.is_woken = true;
     }
 
-    pub(super) fn give(&mut self, input: EngineInput<M>) {
-        self.inbox.push_back(input);
+    pub(super) fn give(&mut self, input: impl Into<NodeInput<M>>) {
+        self.inbox.push_back(input.into());
     }
 
     pub(super) fn applied(&self) -> u64 {
@@ -298,7 +286,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// the core is still waiting for its result.
     pub(super) fn delay_reads(&mut self, are_delayed: bool) {
         self.delays_reads = are_delayed;
-        let term = self.engine.raft().term();
+        let term = self.raft().term();
         for (to, read) in mem::take(&mut self.late_reads) {
             if read.term == term && !are_delayed {
                 self.give(EngineInput::Raft(Input::Fetched(to, read.entries)));
@@ -345,35 +333,22 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn run_core(&mut self, now: Now) -> StepOutput {
-        let election_before = self.engine.raft().config().timing.election;
-        self.scheduler
-            .step(&mut self.engine, now, mem::take(&mut self.inbox));
+        let election_before = self.raft().config().timing.election;
+        let running = self.node.running_mut().expect("engine should be running");
+        let mut outputs = running.step(now, mem::take(&mut self.inbox));
         self.is_woken = false;
-        let outputs = self.engine.take_outputs(now);
         if let Some(part) = &outputs.record {
             let bytes = part.bytes.clone();
             let played = self.player.play(bytes, part.begins_chunk, &mut |_, _| {});
             assert!(played.is_ok(), "replay diverged from the flight recording");
         }
         let mut output = StepOutput {
-            messages: outputs
-                .messages
-                .into_iter()
-                .map(|message| *message)
-                .collect(),
+            messages: outputs.messages.drain(..).map(|it| *it).collect(),
             write: outputs.write.as_ref().map(|work| work.write.clone()),
-            foreign_peers: outputs.foreign_peers,
-            stop: outputs.stop,
-            record: outputs.record,
+            record: outputs.record.take(),
             ..StepOutput::default()
         };
-        let election = self
-            .engine
-            .raft()
-            .config()
-            .timing
-            .election
-            .min(election_before);
+        let election = self.raft().config().timing.election.min(election_before);
         output.deserted = outputs.events.iter().find_map(|event| match event {
             Event::Raft(RaftEvent::Campaigns(Campaign::Silence(leader, time)))
                 if *time < election =>
@@ -383,15 +358,19 @@ impl<M: RawStateMachine> Replica<M> {
             _ => None,
         });
         output.reached = self.end_late_reads(&outputs.files);
-        self.writes.extend(outputs.write);
+        self.writes.extend(outputs.write.take());
         let installs = outputs
             .apply
             .iter()
             .filter(|work| matches!(work, ApplyWork::Install(_)));
         self.installs += installs.count() as u64;
-        self.to_files.extend(outputs.files);
-        self.to_apply.extend(outputs.apply);
-        outputs.ended.wake_all();
+        self.to_files.extend(outputs.files.drain(..));
+        self.to_apply.extend(outputs.apply.drain(..));
+        let running = self.node.running_mut().expect("engine should be running");
+        match running.publish(now, outputs) {
+            Ok(jobs) => output.jobs = jobs,
+            Err(reason) => output.stop = Some(reason),
+        }
         self.readers.retain_mut(|(_, reader)| reader.is_needed());
         output
     }
@@ -408,14 +387,14 @@ impl<M: RawStateMachine> Replica<M> {
             let chunk = reader.label.chunk(offset, data, done);
             let reading = SnapshotRead::Chunk(chunk.into());
             self.inbox
-                .push_back(EngineInput::SnapshotRead(*to, reading));
+                .push_back(EngineInput::SnapshotRead(*to, reading).into());
         }
     }
 
     /// Completes a log read. The log may have changed since the read started.
     fn end_read(&mut self, read: Read) -> StepOutput {
         let mut output = StepOutput::default();
-        let raft = self.engine.raft();
+        let raft = self.raft();
         if raft.term() > read.term || self.delays_reads {
             self.late_reads.insert(read.to, read);
             return output;
@@ -446,7 +425,7 @@ impl<M: RawStateMachine> Replica<M> {
                 .remove(&fetch.to)
                 .expect("delayed read should exist");
             let is_replaced = |entry: &Entry| {
-                let term = self.engine.raft().term_at(entry.position.index);
+                let term = self.raft().term_at(entry.position.index);
                 term.is_some_and(|term| term != entry.position.term)
             };
             if read.entries.iter().any(is_replaced) {
@@ -461,7 +440,7 @@ impl<M: RawStateMachine> Replica<M> {
         let is_question = match &work {
             FileWork::Chunk(_, chunk) => chunk.data.is_empty() && !chunk.done,
             FileWork::Fetch(fetch) => {
-                let (first, term) = (fetch.first, self.engine.raft().term());
+                let (first, term) = (fetch.first, self.raft().term());
                 if let EngineInput::Raft(Input::Fetched(to, entries)) = self.files.run::<M>(work) {
                     self.fetched = Some(Read {
                         to,
@@ -510,18 +489,13 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn poll_poison(&mut self, now: Now) -> Result<StepOutput, StopReason> {
-        let raft = self.engine.raft();
-        let facts = SkipFacts {
-            id: raft.config().id,
-            members: &raft.membership().members,
-            has_leader: raft.leader().is_some(),
-            readable: raft.committed().min(raft.durable()),
-            election: raft.election_timeout(),
-            now: Duration::from_nanos(now.monotonic),
-        };
+        let (status, now) = (
+            self.node.status().get(),
+            Duration::from_nanos(now.monotonic),
+        );
         let poison = self.poison.as_mut().expect("a poison entry should exist");
         let mut output = StepOutput::default();
-        match poison.poll(&mut self.applier, &facts)? {
+        match poison.poll(&mut self.applier, &status, now)? {
             SkipStep::Done => self.poison = None,
             SkipStep::Wait | SkipStep::Warn(_) => {}
             SkipStep::Propose(command) => {
@@ -546,7 +520,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
-        self.inbox.extend(done.versions.map(EngineInput::Versions));
+        self.inbox.extend(done.input.map(NodeInput::Engine));
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
@@ -554,18 +528,12 @@ impl<M: RawStateMachine> Replica<M> {
             // an old report after a newer one.
             let late = before.filter(|_| random.chance(20));
             let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
-            self.inbox.extend(late);
-        }
-        if let Some((query, answer)) = done.answered {
-            self.give(EngineInput::Raft(Input::Answer(query, answer)));
-        }
-        if let Some(to) = done.source_failed {
-            self.give(EngineInput::SnapshotRead(to, SnapshotRead::Failed));
+            self.inbox.extend(late.map(NodeInput::Engine));
         }
         match done.job {
             None => {}
-            Some(Job::Save(base, snapshot)) => self.saving = Some((base, snapshot)),
-            Some(Job::Serve(to, source)) => {
+            Some(SnapshotJob::Save(base, snapshot)) => self.saving = Some((base, snapshot)),
+            Some(SnapshotJob::Serve(to, source)) => {
                 let found = self.open(to, source).unwrap_or(SnapshotRead::Failed);
                 self.give(EngineInput::SnapshotRead(to, found));
             }
@@ -613,7 +581,7 @@ impl<M: RawStateMachine> Replica<M> {
         written.map_err(|error| error.to_string())?;
         let finished = self.applier.finish(self.to_apply, || false);
         finished.map_err(|error| error.to_string())?;
-        self.engine.stop(false).wake_all();
+        self.node.stop_engine(StopReason::Requested);
         Ok(())
     }
 

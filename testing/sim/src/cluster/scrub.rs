@@ -7,7 +7,6 @@ use std::fmt::Debug;
 use little_raft::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Finding};
 
-use super::any_replica::AnyReplica;
 use super::corruption::Corruption;
 use super::fault::Fault;
 use super::world::World;
@@ -47,7 +46,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 Finding::CorruptLog { .. } => "corrupt log repaired in place",
                 Finding::CorruptSnapshot { .. } => "corrupt snapshot repaired in place",
             });
-            self.give(id, EngineInput::Scrubbed(finding));
             // A durable state machine may persist its state only after further commands.
             if self.clients.open.is_empty() {
                 self.request_command(self.leader().unwrap_or(id));
@@ -78,20 +76,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Runs the storage's maintenance and one scan, as the runtime's threads do.
-    fn scan(&mut self, id: u64) -> Option<Finding> {
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
-        let running = host.running.as_mut().ok_or("it has stopped".to_owned());
-        let scanned = running.and_then(|running| {
-            running.rest()?;
-            Ok(match running {
-                AnyReplica::Full(replica) => replica.scrubber.scan(&mut |_| true),
-                AnyReplica::Witness(replica) => replica.scrubber.scan(&mut |_| true),
-            })
-        });
-        scanned.unwrap_or_else(|error| {
+    /// Runs the storage's maintenance and one scan, and passes any finding to the engine.
+    pub(super) fn scan(&mut self, id: u64) -> Option<Finding> {
+        let running = self.host(id).running.as_mut();
+        let scanned = running
+            .ok_or("it has stopped".to_owned())
+            .and_then(|running| {
+                running.rest()?;
+                Ok(running.scrubber().scan(&mut |_| true))
+            });
+        let finding = scanned.unwrap_or_else(|error| {
             self.violate("repair in place", format!("{id} cannot continue: {error}"));
             None
-        })
+        })?;
+        self.give(id, EngineInput::Scrubbed(finding));
+        Some(finding)
     }
 }

@@ -15,7 +15,7 @@ use super::node::{SimHost, Started, TOKEN};
 use super::probe::Probe;
 use super::stall::Stall;
 use super::world::{SimEvent, World};
-use crate::clock::{MILLI, SECOND};
+use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Starts all replicas and the clients.
@@ -43,7 +43,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Lets the node open its storage, at the start of the process or after a repair.
     pub(super) fn open(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
-        let (mut node, seed) = (
+        let (node, seed) = (
             host.node.take().expect("node should exist"),
             self.random.next(),
         );
@@ -56,7 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.prepare_directory(id);
         let host = &self.hosts[&id];
         host.durable.allow_compaction(self.is_corrupted(id));
-        let step = node.advance(&SimHost {
+        let outcome = node.advance(&SimHost {
             peers: self.peers_of(id),
             disk: &host.disk,
             durable: &host.durable,
@@ -65,14 +65,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // The power may have failed even if the replica did not detect it.
         let has_power = host.disk.cancel_power_failure();
         self.note_failed_reads(id, "read error during startup");
-        let corruption = node.corruption().cloned();
-        self.host(id).node = Some(node);
-        match (step, corruption) {
-            (Step::Opened(started), _) if has_power => self.started(id, started),
-            (Step::Failed(error), _) => self.failed_to_start(id, &error),
-            (_, Some(found)) if has_power => self.handle_error(id, &found.to_string(), Some(found)),
-            (step, _) => {
-                drop(step);
+        match outcome {
+            Ok(started) if has_power => self.started(id, started),
+            Err((_, Step::Failed(error))) => self.failed_to_start(id, &error),
+            Err((node, _)) if has_power => {
+                let found = node
+                    .corruption()
+                    .cloned()
+                    .expect("node should be repairing");
+                self.host(id).node = Some(node);
+                self.handle_error(id, &found.to_string(), Some(found));
+            }
+            outcome => {
+                drop(outcome);
                 self.stop_after_disk_failure(id, "simulated power failure");
             }
         }
@@ -149,7 +154,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.disks.is_some() && ignores_flags && running.raft().last().index == 0 {
             self.reach("empty member rejoined despite its flags");
         }
-        self.host(id).member_file = writer.map(|writer| (writer, None));
+        self.host(id).member_file = writer;
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         let difference = host.durable.take_difference();
         host.running = Some(running);
@@ -159,9 +164,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.checks.started(id);
         self.check_started(id);
         self.has_state(id);
-        self.update_member_file(id);
         let start = self.hosts[&id].start;
-        self.at(SECOND, SimEvent::CheckCluster { id, start });
         self.log_event(format!("{id} starts (incarnation {start})"));
         self.wake(id);
     }

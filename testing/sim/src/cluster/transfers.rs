@@ -8,8 +8,7 @@ use little_raft::error::TransferError;
 use little_raft::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Responder, TransferRequest};
 
-use super::world::{SimEvent, World};
-use crate::clock::MILLI;
+use super::world::World;
 
 /// A pending leadership transfer, with the ID of the replica that received the request.
 pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
@@ -48,21 +47,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Starts a graceful shutdown. A leader first transfers leadership and waits for its successor.
-    pub(super) fn begin_to_stop(&mut self, id: u64) {
-        let mut after = 0;
-        if self.claims_leadership(id) {
-            self.hand_over(id);
-            after = self.random.below(500 * MILLI);
-        }
-        let start = self.hosts[&id].start;
-        self.at(after, SimEvent::Stop { id, start });
-    }
-
+    /// Completes a graceful shutdown, after any leadership transfer.
     pub(super) fn stop(&mut self, id: u64, start: u64) {
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
-        let running = host.running.take_if(|_| host.start == start);
-        let Some(running) = running else { return };
+        let running = self.hosts[&id].running.as_ref();
+        let Some(running) = running.filter(|_| self.hosts[&id].start == start) else {
+            return;
+        };
+        self.send_from(id, running.stop_notices());
+        let running = self
+            .host(id)
+            .running
+            .take()
+            .expect("replica should be running");
         match running.stop() {
             Ok(()) => {
                 self.reach("graceful shutdown completed");

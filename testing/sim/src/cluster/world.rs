@@ -5,10 +5,12 @@ use std::fmt::Debug;
 use std::io;
 use std::time::Duration;
 
-use little_raft::cluster::{Member, Membership, Message, ReplicaId};
+use little_raft::cluster::{Member, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::StopReason;
-use little_raft::internals::{Corruption, ForeignPeers, MemberFileWriter, cluster_id};
+use little_raft::internals::{
+    Corruption, ForeignPeers, Job, MemberFileWriter, NodeInput, cluster_id,
+};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::Identity;
@@ -89,11 +91,6 @@ pub(super) enum SimEvent {
         id: u64,
         start: u64,
     },
-    /// An empty replica checks whether it was started for the right cluster.
-    CheckCluster {
-        id: u64,
-        start: u64,
-    },
     Strand(u64),
     CutOff(u64),
     /// Clients keep sending requests to this replica until the given time.
@@ -138,8 +135,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) running: Option<AnyReplica<M>>,
     /// The repair in progress, during which the replica is not running.
     pub(super) repair: Option<Repair>,
-    /// The writer of the member file, and the membership that it has last received.
-    pub(super) member_file: Option<(MemberFileWriter, Option<Membership>)>,
+    pub(super) member_file: Option<MemberFileWriter>,
     /// The members of other clusters that have pinged this process.
     pub(super) foreign_peers: ForeignPeers,
     pub(super) node: Option<AnyNode<M>>,
@@ -449,7 +445,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Interrupt(id) => self.interrupt(id),
             SimEvent::Start(id) => self.start(id),
             SimEvent::AttemptRepair { id, start } => self.attempt_repair(id, start),
-            SimEvent::CheckCluster { id, start } => self.check_cluster(id, start),
             SimEvent::Strand(id) => self.strand(id),
             SimEvent::CutOff(id) => self.cut_off(id),
             SimEvent::ReadOn { id, until } => self.read_on(id, until),
@@ -636,7 +631,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
     }
 
-    pub(super) fn give(&mut self, id: u64, input: EngineInput<Probe<M>>) {
+    pub(super) fn give(&mut self, id: u64, input: impl Into<NodeInput<Probe<M>>>) {
         let running = self
             .hosts
             .get_mut(&id)
@@ -744,7 +739,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 format!("{id} started a campaign despite recent contact with its leader {leader}");
             return self.violate("no disruptive campaigns", text);
         }
-        if let Some(reason) = output.stop {
+        let is_stopping = output.stop == Some(StopReason::Requested);
+        if let Some(reason) = output.stop.filter(|_| !is_stopping) {
             return self.ended(id, &reason);
         }
         let is_foreign = may_be_foreign(self.disks.as_ref(), running.raft());
@@ -775,16 +771,18 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
         if part == Part::Core {
             self.observe_volume(id);
-            self.update_member_file(id);
         }
         if output.agrees_to_skip {
             self.note_agreement(id);
         }
         self.pause_in_round(id, &output.messages);
         self.send_from(id, output.messages);
-        if self.disks.is_some() {
-            let foreign_peers = output.foreign_peers.into_iter();
-            foreign_peers.for_each(|address| self.hosts[&id].foreign_peers.add(address));
+        output
+            .jobs
+            .into_iter()
+            .for_each(|job| self.run_job(id, job));
+        if is_stopping && self.injects_faults {
+            self.at(0, SimEvent::Stop { id, start });
         }
         self.schedule(id);
         let counted = output.noted.into_iter().chain(output.reached);
@@ -797,6 +795,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     /// Handles a stop requested by the replica's engine.
     pub(super) fn ended(&mut self, id: u64, reason: &StopReason) {
+        if *reason == StopReason::WrongCluster {
+            return self.begin_repair(id, Corruption::WrongCluster);
+        }
         if self.is_corrupted(id) && Corruption::of(reason).is_some() {
             return self.failed(id, reason);
         }
@@ -805,9 +806,13 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
         }
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
-        host.running = None;
-        host.last_error = reason.to_string();
+        self.host(id)
+            .running
+            .iter()
+            .for_each(|it| it.status().engine_stopped(reason.clone()));
+        self.run_job(id, Job::RecordMembers);
+        let host = self.host(id);
+        (host.running, host.last_error) = (None, reason.to_string());
         self.log_event(format!("{id} stops: {reason}"));
         if self.disks.is_some() {
             self.check_stop(id, reason);

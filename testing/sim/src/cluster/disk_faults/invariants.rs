@@ -281,8 +281,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("no unexpected stops", text);
         } else if matches!(reason, StopReason::ClusterConflict { .. }) {
             self.reach("duplicate cluster stopped");
-            let writer = self.hosts[&id].member_file.iter();
-            writer.for_each(|(writer, _)| writer.stopped(reason));
         }
     }
 

@@ -1,8 +1,9 @@
 //! Exponential backoff.
 
-use std::time::Duration;
+use core::time::Duration;
 
 /// The delays between the attempts of an operation, which double up to a limit.
+#[derive(Clone, Debug)]
 pub struct Backoff {
     min: Duration,
     max: Duration,
@@ -14,6 +15,11 @@ impl Backoff {
     pub fn new(min: Duration, max: Duration) -> Self {
         let next = min;
         Self { min, max, next }
+    }
+
+    /// Returns whether the delay has stopped growing.
+    pub fn is_at_limit(&self) -> bool {
+        self.next >= self.max
     }
 
     /// Returns the current delay, and doubles the next one.

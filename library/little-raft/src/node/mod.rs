@@ -7,34 +7,47 @@
 //!    +------------- Repairing <------+
 //! ```
 //!
-//! A driver calls [`Node::step`] until the storage is open, and then runs an engine on it. If that
-//! engine finds corruption, the driver drops it, calls [`Node::repair`] and continues to step. The
-//! drivers are the Raft thread (`builder/driver.rs`) and the simulator.
+//! A driver calls [`Node::step`] until an engine has started, and then passes inputs to [`Running`].
+//! When that engine must stop, the driver calls [`Node::stop_engine`], waits for the workers, and
+//! continues to step, in case a repair follows. The drivers are the Raft thread
+//! (`builder/driver.rs`) and the simulator.
+
+mod jobs;
+mod running;
 
 use std::collections::BTreeSet;
 use std::mem::{self, Discriminant, discriminant};
+use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Config, Now};
-use little_raft_engine::error::{StartError, StorageError};
+use little_raft_core::{Backoff, Config, Now};
+use little_raft_engine::error::{StartError, StopReason, StorageError};
+use little_raft_engine::event::Event;
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
-use little_raft_engine::{MissingState, StartingReplica};
+use little_raft_engine::{Engine, EngineInput, MissingState, StartingReplica, Workers};
 
+pub use self::jobs::Job;
+pub use self::running::{NodeInput, Running};
 use crate::bootstrap::{Bootstrap, Directory, Stored};
 use crate::client::request::PeerReply;
 use crate::repair::{
-    Corruption, HealError, Healing, MemberFileWriter, Peers, PendingRepair, RemotePeers, Work,
+    Corruption, HealError, Healing, MemberFile, MemberFileWriter, Peers, PendingRepair,
+    RemotePeers, Work,
 };
+use crate::shared_status::SharedStatus;
 use crate::staging::staged;
 
+/// The limits of the backoff between two attempts at a repair.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The maximum time by which unresponsive peers delay the first start. If they are merely distant,
 /// the running replica finds them, and restarts with a longer timeout.
 const FIRST_PROBE: Duration = Duration::from_secs(1);
 
 /// The resources that a driver provides to a [`Node`].
 #[allow(clippy::missing_errors_doc)]
-pub trait Host<M> {
+pub trait Host<M: RawStateMachine> {
     /// Creates or opens the state machine.
     fn create_machine(&mut self) -> Result<M, StorageError>;
     /// Returns the storage, which is not open yet.
@@ -49,6 +62,20 @@ pub trait Host<M> {
     fn join(&self) -> Result<u64, StartError>;
     /// Returns the peers for one attempt at a repair.
     fn peers(&self) -> impl Peers;
+    /// Calls [`StartingReplica::begin`] with the host's limits, timeouts and seed. The host must
+    /// queue inputs for the engine from now on.
+    fn create_engine(
+        &mut self,
+        replica: StartingReplica,
+        machine: M,
+        config: Config,
+    ) -> Result<(Engine<M>, Workers<M>), StartError>;
+    /// Starts the workers of that engine. There is a member file if repairs are possible.
+    fn start_workers(
+        &mut self,
+        workers: Workers<M>,
+        member_file: Option<MemberFileWriter>,
+    ) -> Result<(), StartError>;
     /// Returns a random id for a new data directory.
     fn new_directory_id(&self) -> u64;
     /// Returns the current time.
@@ -56,8 +83,10 @@ pub trait Host<M> {
 }
 
 /// The state machine of a replica's lifecycle.
-pub struct Node<M> {
+pub struct Node<M: RawStateMachine> {
     state: State<M>,
+    status: Arc<SharedStatus>,
+    backoff: Backoff,
     bootstrap: Bootstrap,
     healing: Option<Healing>,
     probe_timeout: Duration,
@@ -67,26 +96,26 @@ pub struct Node<M> {
     has_tried_locally: bool,
 }
 
-enum State<M> {
+enum State<M: RawStateMachine> {
     /// The data directory is read next. A state machine is kept if the repair did not affect it.
     Opening(Option<M>),
     /// The cluster is determined next, and the storage is opened.
     Discovering(M, Box<dyn Storage>, Box<Stored>),
-    Running,
+    Running(Box<Running<M>>),
     Repairing(PendingRepair<M>),
     Stopped,
 }
 
 /// The outcome of [`Node::step`].
-pub enum Step<T> {
+pub enum Step {
     /// The next step can follow immediately.
     Continue,
-    /// An engine can start.
-    Opened(T),
+    /// An engine is running.
+    Started,
     /// A repair has begun.
     FoundCorruption,
-    /// The repair is waiting for peers, for this reason. The next step needs a backoff.
-    Waiting(String),
+    /// The repair is waiting for peers, for this reason. The next step follows after the delay.
+    Waiting(String, Duration),
     /// The repair has moved data aside, or has fetched a snapshot.
     Repaired,
     /// The node has stopped, because the repair failed. The second field is the error that the
@@ -96,42 +125,13 @@ pub enum Step<T> {
     Failed(StartError),
 }
 
-type NodeStep<M> = Step<Box<Opened<M>>>;
-
-impl<T> Step<T> {
-    /// Calls `start` if the storage is open, and leaves any other outcome unchanged.
-    pub fn and_then<U>(self, start: impl FnOnce(T) -> Result<U, StartError>) -> Step<U> {
-        match self {
-            Self::Opened(opened) => start(opened).map_or_else(Step::Failed, Step::Opened),
-            Self::Continue => Step::Continue,
-            Self::FoundCorruption => Step::FoundCorruption,
-            Self::Waiting(reason) => Step::Waiting(reason),
-            Self::Repaired => Step::Repaired,
-            Self::Abandoned(why, error) => Step::Abandoned(why, error),
-            Self::Failed(error) => Step::Failed(error),
-        }
-    }
-}
-
-/// The parts from which a driver starts an engine.
-pub struct Opened<M> {
-    /// The restored state machine.
-    pub machine: M,
-    /// The open storage.
-    pub replica: StartingReplica,
-    /// The configuration, to which the driver adds its limits, its timeouts and a seed.
-    pub config: Config,
-    /// The writer of the member file, if repairs are possible.
-    pub member_file: Option<MemberFileWriter>,
-    /// Whether the log belongs to a recovered or restored cluster instead of the configured one.
-    pub is_recovered: bool,
-}
-
 impl<M: RawStateMachine> Node<M> {
     /// Returns a node that has not opened anything yet. Without `healing`, corruption stops it.
-    pub fn new(bootstrap: Bootstrap, healing: Option<Healing>) -> Self {
+    pub fn new(bootstrap: Bootstrap, healing: Option<Healing>, status: Arc<SharedStatus>) -> Self {
         Self {
             state: State::Opening(None),
+            status,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             bootstrap,
             healing,
             probe_timeout: FIRST_PROBE,
@@ -140,18 +140,19 @@ impl<M: RawStateMachine> Node<M> {
         }
     }
 
-    /// Takes the next step toward a running replica.
+    /// Takes the next step toward a running engine.
     ///
     /// # Panics
-    /// Panics if the node is running or has stopped.
-    pub fn step(&mut self, host: &mut impl Host<M>) -> NodeStep<M> {
+    /// Panics if an engine is running.
+    pub fn step(&mut self, host: &mut impl Host<M>) -> Step {
         let step = match mem::replace(&mut self.state, State::Stopped) {
             State::Opening(machine) => self.read_directory(machine, host),
             State::Discovering(machine, storage, stored) => {
                 self.open(machine, storage, *stored, host)
             }
             State::Repairing(repair) => Ok(self.attempt(repair, host)),
-            State::Running | State::Stopped => panic!("node should be starting"),
+            State::Stopped => Ok(Step::Failed(StartError::Stopped(self.stop_reason()))),
+            State::Running(_) => panic!("engine should have been stopped"),
         };
         step.unwrap_or_else(|error| match Corruption::of_start(&error) {
             Some(corruption) if self.may_repair(&error) => {
@@ -161,7 +162,48 @@ impl<M: RawStateMachine> Node<M> {
         })
     }
 
-    /// Begins a repair, once the engine and its state machine have been dropped.
+    /// Returns the running state, if the node is in it.
+    pub fn running(&self) -> Option<&Running<M>> {
+        match &self.state {
+            State::Running(running) => Some(running),
+            _ => None,
+        }
+    }
+
+    /// Returns the running state, if the node is in it.
+    pub fn running_mut(&mut self) -> Option<&mut Running<M>> {
+        match &mut self.state {
+            State::Running(running) => Some(running),
+            _ => None,
+        }
+    }
+
+    /// Stops the engine, completes its requests, and begins a repair if the reason is corruption.
+    /// Returns the proposals that the engine has not received.
+    pub fn stop_engine(&mut self, reason: StopReason) -> Vec<EngineInput<M>> {
+        self.status.engine_stopped(reason);
+        let state = mem::replace(&mut self.state, State::Stopped);
+        if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.healing.is_some())
+        {
+            self.repair(found);
+        }
+        match state {
+            State::Running(running) => running.stop(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns why the last engine has stopped, or why none could start.
+    pub(crate) fn stop_reason(&self) -> StopReason {
+        self.status.stop_reason().unwrap_or(StopReason::Requested)
+    }
+
+    /// Returns the status, which outlives the node.
+    pub fn status(&self) -> &Arc<SharedStatus> {
+        &self.status
+    }
+
+    /// Begins a repair, while no engine is running.
     pub fn repair(&mut self, corruption: Corruption) {
         self.begin(corruption, None, Work::MoveAside(None));
     }
@@ -192,7 +234,7 @@ impl<M: RawStateMachine> Node<M> {
         &mut self,
         machine: Option<M>,
         host: &mut impl Host<M>,
-    ) -> Result<NodeStep<M>, StartError> {
+    ) -> Result<Step, StartError> {
         self.healing.iter().try_for_each(Healing::check_directory)?;
         let machine = machine.map_or_else(|| host.create_machine(), Ok);
         let machine = machine.map_err(|error| match error {
@@ -223,7 +265,7 @@ impl<M: RawStateMachine> Node<M> {
         storage: Box<dyn Storage>,
         mut stored: Stored,
         host: &mut impl Host<M>,
-    ) -> Result<NodeStep<M>, StartError> {
+    ) -> Result<Step, StartError> {
         let (bootstrap, healing) = (&self.bootstrap, self.healing.as_ref());
         let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
         let (directory_id, join) = (host.new_directory_id(), || host.join());
@@ -240,20 +282,47 @@ impl<M: RawStateMachine> Node<M> {
         {
             file.begin_repair("its data directory was empty".into(), unix_time(host), None);
         }
-        let identity = replica.identity().clone();
-        self.state = State::Running;
+        let is_recovered = expected.cluster != replica.identity().cluster;
+        let started = self.start(replica, machine, stored.file, is_recovered, host);
+        Ok(started.map_or_else(Step::Failed, |()| Step::Started))
+    }
+
+    fn start(
+        &mut self,
+        replica: StartingReplica,
+        machine: M,
+        file: Option<MemberFile>,
+        is_recovered: bool,
+        host: &mut impl Host<M>,
+    ) -> Result<(), StartError> {
+        let (bootstrap, status, identity) = (&self.bootstrap, &self.status, replica.identity());
+        let config = Config {
+            witness: M::Kind::IS_WITNESS,
+            ..bootstrap.config(identity)
+        };
+        let members = bootstrap.first_contacts(identity, is_recovered);
+        let healing = self.healing.clone();
+        let member_file = healing.map(|it| MemberFileWriter::new(it, identity.clone(), file));
+        let (mut engine, mut workers) = host.create_engine(replica, machine, config)?;
+        engine.configure_addresses(host.now(), bootstrap.advertised.clone(), &members);
+        workers.files.snapshots = staged(workers.snapshots.clone(), workers.applier.machine());
+        workers.files.observer = Some(status.observer.clone());
+        workers.scrubber.observer = Some(status.observer.clone());
+        workers.applier.observer = Some(status.observer.clone());
+
+        let repair = member_file.as_ref().and_then(MemberFileWriter::last_repair);
+        status.engine_started(&engine, &workers.applier, repair.clone());
+        if let Some(repair) = repair.filter(|it| it.ended.is_none()) {
+            status.emit(&Event::Healing(repair));
+        }
+        host.start_workers(workers, member_file)?;
+        let scrub_interval = self.healing.as_ref().map(|it| it.options.scrub_interval);
+        let peers = bootstrap.foreign_peers.clone();
+        let running = Running::new(host.now(), engine, status.clone(), peers, scrub_interval);
+        self.state = State::Running(Box::new(running));
         self.repaired.clear();
         self.has_tried_locally = false;
-        Ok(Step::Opened(Box::new(Opened {
-            config: Config {
-                witness: M::Kind::IS_WITNESS,
-                ..bootstrap.config(&identity)
-            },
-            is_recovered: expected.cluster != identity.cluster,
-            member_file: healing.map(|it| MemberFileWriter::new(it.clone(), identity, stored.file)),
-            machine,
-            replica,
-        })))
+        Ok(())
     }
 
     /// Begins a repair that needs the state machine, or returns the error if there is none.
@@ -262,7 +331,7 @@ impl<M: RawStateMachine> Node<M> {
         machine: M,
         error: StartError,
         host: &mut impl Host<M>,
-    ) -> Result<NodeStep<M>, StartError> {
+    ) -> Result<Step, StartError> {
         match &error {
             _ if !self.may_repair(&error) => Err(error),
             StartError::Storage(StorageError::Corrupt(text)) if self.repair_log(&machine, text) => {
@@ -307,18 +376,14 @@ impl<M: RawStateMachine> Node<M> {
         self.healing.is_some() && !self.repaired.contains(&discriminant(error))
     }
 
-    fn begin(
-        &mut self,
-        corruption: Corruption,
-        error: Option<StartError>,
-        work: Work<M>,
-    ) -> NodeStep<M> {
+    fn begin(&mut self, corruption: Corruption, error: Option<StartError>, work: Work<M>) -> Step {
         let action = match work {
             Work::Fetch(..) => "fetches the state from another member",
             Work::MoveAside(_) => "attempts a repair",
         };
         tracing::warn!(id = %self.bootstrap.settings.id, "{corruption}; this member {action}");
         self.probe_timeout = RemotePeers::SLOW_PROBE;
+        self.backoff.reset();
         self.repaired.extend(error.as_ref().map(discriminant));
         self.state = State::Repairing(PendingRepair {
             corruption,
@@ -328,7 +393,7 @@ impl<M: RawStateMachine> Node<M> {
         Step::FoundCorruption
     }
 
-    fn attempt(&mut self, mut repair: PendingRepair<M>, host: &impl Host<M>) -> NodeStep<M> {
+    fn attempt(&mut self, mut repair: PendingRepair<M>, host: &impl Host<M>) -> Step {
         let healing = self.healing.as_ref().ok_or(HealError::Alone);
         match healing.and_then(|it| repair.attempt(it, &host.peers(), unix_time(host))) {
             Ok(()) => {
@@ -339,14 +404,27 @@ impl<M: RawStateMachine> Node<M> {
                 Step::Repaired
             }
             Err(HealError::Waiting(reason)) => {
+                self.publish_waiting(&repair.corruption, reason.clone());
                 self.state = State::Repairing(repair);
-                Step::Waiting(reason)
+                Step::Waiting(reason, self.backoff.advance())
             }
             Err(error) => Step::Abandoned(error, repair.error),
         }
     }
+
+    fn publish_waiting(&self, corruption: &Corruption, reason: String) {
+        if self.status.stop_reason().is_none() {
+            // No engine has run, so only the member file describes the cluster.
+            if let Some(Ok(Some(file))) = self.healing.as_ref().map(Healing::member_file) {
+                self.status
+                    .set_cluster(file.identity.cluster, &file.members);
+            }
+            self.status.engine_stopped(corruption.stop_reason());
+        }
+        self.status.set_waiting(reason);
+    }
 }
 
-fn unix_time<M>(host: &impl Host<M>) -> Duration {
+fn unix_time<M: RawStateMachine>(host: &impl Host<M>) -> Duration {
     Duration::from_nanos(host.now().wall)
 }
