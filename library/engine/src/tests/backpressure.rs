@@ -2,17 +2,15 @@
 
 use little_raft_core::Change;
 
-use super::cluster::{Cluster, FOREVER, TICK};
+use super::cluster::{Cluster, FOREVER, TICK, TIMEOUT};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The default timeout of a request.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time per entry of a slow state machine, and the resulting entries per second.
 const COST: Duration = Duration::from_millis(5);
 const CAPACITY: usize = 200;
 
-type Proposal = Pending<(), ProposeError>;
+type Proposal = Pending<usize, ProposeError>;
 
 fn outcomes<T, E>(requests: Vec<Pending<T, E>>) -> Vec<Result<T, E>> {
     assert!(requests.iter().all(Pending::is_ready));
@@ -25,7 +23,9 @@ fn assert_all_succeed(cluster: &mut Cluster, proposals: Vec<Proposal>) {
 }
 
 fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
-    (0..count).map(|_| cluster.nodes[node].propose()).collect()
+    (0..count)
+        .map(|_| cluster.nodes[node].propose(""))
+        .collect()
 }
 
 /// Proposes commands at `factor` times the cluster's capacity for 12 seconds, spread over `nodes`.
@@ -39,7 +39,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
         let node = nodes.next().expect("node list should not be empty");
         proposals.extend(burst(cluster, node, factor));
         if step % 20 == 0 {
-            reads.push(cluster.nodes[node].read());
+            reads.push(cluster.nodes[node].read(|_| ()));
             // A read starts every 100 ms, and no read may wait much longer than half the timeout.
             assert!(reads.iter().rev().skip(32).all(Pending::is_ready));
         }
@@ -48,7 +48,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     }
     cluster.pass(TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
-    let outcomes = outcomes(proposals);
+    let outcomes = Vec::from_iter(outcomes(proposals).into_iter().map(|it| it.map(drop)));
     let count = |wanted| {
         outcomes
             .iter()
@@ -114,7 +114,7 @@ fn membership_change_is_exempt_from_backpressure() {
     let (mut cluster, leader) = measured();
     let last = burst(&mut cluster, leader, 10 * CAPACITY).split_off(10 * CAPACITY - 1);
     let version = cluster.nodes[leader].engine.raft().membership().version;
-    cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
+    let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
     cluster.pass(10 * TICK);
     assert_eq!(outcomes(last), [Err(ProposeError::Busy)]);
     assert!(cluster.nodes[leader].engine.raft().membership().version > version);
@@ -150,7 +150,7 @@ fn burst_is_accepted_despite_a_high_cost_per_batch() {
     cluster.nodes[leader].commit_cost = 20 * TICK;
     let mut proposals = Vec::new();
     for _ in 0..100 {
-        proposals.push(cluster.nodes[leader].propose());
+        proposals.push(cluster.nodes[leader].propose(""));
         cluster.pass(20 * TICK);
     }
     proposals.extend(burst(&mut cluster, leader, 5_000));
@@ -174,10 +174,10 @@ fn burst_is_accepted_after_one_slow_command() {
 fn proposal_is_accepted_during_a_catch_up_that_ends_in_time() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.nodes[follower].set_cost(COST);
-    cluster.nodes[follower].is_partitioned = true;
+    cluster.isolate(follower);
     let proposals = burst(&mut cluster, leader, 5 * CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
-    cluster.nodes[follower].is_partitioned = false;
+    cluster.heal();
     cluster.pass(SECOND);
     let proposals = burst(&mut cluster, follower, 10);
     assert_all_succeed(&mut cluster, proposals);

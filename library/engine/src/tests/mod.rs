@@ -27,11 +27,22 @@ use crate::storage::Storage;
 
 mod backpressure;
 mod cluster;
+mod digests;
+mod events;
+mod journal;
+mod member_changes;
+mod node;
 mod proposals;
 mod readmission;
+mod reads;
+mod requests;
 mod scrub;
+mod sessions;
 mod slow_network;
+mod snapshots;
 mod stall;
+mod timers;
+mod versions;
 
 pub(crate) struct Nothing;
 

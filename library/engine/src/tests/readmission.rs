@@ -6,10 +6,16 @@ use super::*;
 #[test]
 fn requests_fail_immediately_until_the_replica_is_readmitted() {
     let (mut cluster, _, wiped) = Cluster::start();
-    cluster.nodes[wiped].wipe();
-    let (early_write, early_read) = (cluster.nodes[wiped].propose(), cluster.nodes[wiped].read());
+    cluster.wipe(wiped);
+    let (early_write, early_read) = (
+        cluster.nodes[wiped].propose(""),
+        cluster.nodes[wiped].read(|_| ()),
+    );
     cluster.pass(ELECTION);
-    let (write, read) = (cluster.nodes[wiped].propose(), cluster.nodes[wiped].read());
+    let (write, read) = (
+        cluster.nodes[wiped].propose(""),
+        cluster.nodes[wiped].read(|_| ()),
+    );
     cluster.pass(TICK);
     for (write, read) in [(early_write, early_read), (write, read)] {
         assert!(write.is_ready() && read.is_ready());
@@ -18,8 +24,8 @@ fn requests_fail_immediately_until_the_replica_is_readmitted() {
     }
 
     cluster.pass(15 * ELECTION);
-    let write = cluster.nodes[wiped].propose();
+    let write = cluster.nodes[wiped].propose("");
     cluster.pass(ELECTION);
     assert!(write.is_ready());
-    assert_eq!(write.wait(), Ok(()));
+    assert_eq!(write.wait(), Ok(1));
 }

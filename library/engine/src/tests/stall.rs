@@ -4,13 +4,9 @@ use std::sync::atomic::AtomicBool;
 
 use little_raft_core::{Change, Role};
 
-use super::cluster::{Cluster, ELECTION, FOREVER, TICK};
+use super::cluster::{Cluster, ELECTION, FOREVER, TICK, id};
 use super::*;
 use crate::event::Event;
-
-fn id(node: usize) -> ReplicaId {
-    ReplicaId(node as u64 + 1)
-}
 
 /// Returns the duration of the stall and the successor, for each transfer that was started.
 fn transfers(cluster: &Cluster) -> Vec<(Duration, ReplicaId)> {
@@ -31,7 +27,7 @@ fn hang(cluster: &mut Cluster, nodes: &[usize]) {
     for &node in nodes {
         cluster.nodes[node].set_cost(FOREVER);
     }
-    drop(cluster.nodes[nodes[0]].propose());
+    drop(cluster.nodes[nodes[0]].propose(""));
 }
 
 #[test]
@@ -48,7 +44,9 @@ fn hung_leader_transfers_to_the_voter_that_applies() {
 fn hung_leader_does_not_transfer_to_a_learner() {
     let (mut cluster, leader, follower) = Cluster::start();
     let learner = id(3 - leader - follower);
-    cluster.nodes[leader].change(Change::SetRole(learner, Role::Learner));
+    cluster
+        .change(leader, Change::SetRole(learner, Role::Learner))
+        .unwrap();
     cluster.pass(ELECTION);
     hang(&mut cluster, &[leader, follower]);
     cluster.pass(20 * ELECTION);
@@ -58,7 +56,9 @@ fn hung_leader_does_not_transfer_to_a_learner() {
 #[test]
 fn priority_returns_leadership_only_after_the_stall() {
     let (mut cluster, leader, _) = Cluster::start();
-    cluster.nodes[leader].change(Change::SetPriority(id(leader), 1));
+    cluster
+        .change(leader, Change::SetPriority(id(leader), 1))
+        .unwrap();
     cluster.pass(ELECTION);
     let term = cluster.nodes[leader].engine.raft().term();
     hang(&mut cluster, &[leader]);
@@ -72,9 +72,7 @@ fn priority_returns_leadership_only_after_the_stall() {
 #[test]
 fn failed_transfer_is_retried_once_per_ten_election_timeouts() {
     let (mut cluster, leader, _) = Cluster::start();
-    for node in &mut cluster.nodes {
-        node.ignores_transfers = true;
-    }
+    cluster.drop_messages(|message| message.body == Body::TimeoutNow);
     hang(&mut cluster, &[leader]);
     cluster.pass(35 * ELECTION);
     let transfers = transfers(&cluster);
@@ -98,7 +96,7 @@ fn command_that_is_slow_everywhere_causes_no_transfer() {
             (false, false) => APPLY_SLICE,
         });
     }
-    drop([(); 2].map(|()| cluster.nodes[leader].propose()));
+    drop([(); 2].map(|()| cluster.nodes[leader].propose("")));
     cluster.pass(35 * ELECTION);
     assert_eq!(cluster.nodes[leader].applier.applied().index, slow);
     assert_eq!(transfers(&cluster), []);

@@ -1,0 +1,127 @@
+//! Digest comparison. A replica must stop if its state diverges from the state of a majority.
+
+use std::cell::Cell;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{Cluster, ELECTION, FOREVER};
+use crate::error::StopReason;
+use crate::{Context, StateMachine};
+
+/// The interval between two comparisons.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// A state machine that sums its commands. The sum is in a cell, so that a test can corrupt it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum(Cell<u64>);
+
+impl StateMachine for Sum {
+    type Command = u8;
+    type Response = u64;
+
+    fn apply(&mut self, amount: u8, _: &Context) -> u64 {
+        *self.0.get_mut() += u64::from(amount);
+        self.0.get()
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.0.get())
+    }
+}
+
+fn start(count: usize, interval: Duration) -> (Cluster<Sum>, usize, usize) {
+    Cluster::start_with(count, |it| it.engine.digest_interval = interval)
+}
+
+fn flip_a_bit(cluster: &Cluster<Sum>, node: usize) {
+    let sum = &cluster.nodes[node].applier.machine().0;
+    sum.set(sum.get() ^ (1 << 40));
+}
+
+/// Triggers a comparison, and returns whether each node has found a new matching digest. Digests
+/// are compared only after a command has been applied.
+fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
+    let leader = cluster.leader();
+    cluster.propose(leader, 0).unwrap();
+    let index = cluster.nodes[leader].applier.applied().index;
+    cluster.pass(5 * INTERVAL);
+    let matching = cluster
+        .nodes
+        .iter()
+        .map(|node| node.applier.last_matching_digest());
+    Vec::from_iter(matching.map(|it| it.load(Ordering::SeqCst) > index))
+}
+
+fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
+    let reason = cluster.nodes[node]
+        .stopped
+        .as_ref()
+        .expect("node should stop");
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(reason.to_string().contains("diverged from the majority"));
+}
+
+#[test]
+fn p58_flipped_bit_stops_follower() {
+    let (mut cluster, leader, follower) = start(3, INTERVAL);
+    assert_eq!(cluster.propose(leader, 5), Ok(5));
+    assert_eq!(compare(&mut cluster), [true; 3]);
+    flip_a_bit(&cluster, follower);
+    let is_intact = [0, 1, 2].map(|node| node != follower);
+    assert_eq!(compare(&mut cluster), is_intact);
+    assert_has_diverged(&cluster, follower);
+    assert_eq!(cluster.propose(3 - leader - follower, 4), Ok(9));
+    assert_eq!(compare(&mut cluster), is_intact);
+}
+
+/// A new leader compares digests immediately, because members may have been restored from different
+/// backups while there was no leader.
+#[test]
+fn p58_new_leader_compares_digests_immediately() {
+    let (mut cluster, leader, corrupt) = start(3, FOREVER);
+    assert_eq!(cluster.propose(leader, 5), Ok(5));
+    flip_a_bit(&cluster, corrupt);
+    cluster.pass(5 * ELECTION);
+    assert_eq!(cluster.nodes[corrupt].stopped, None);
+    cluster
+        .transfer(leader, Some(3 - leader - corrupt))
+        .unwrap();
+    cluster.pass(2 * ELECTION);
+    assert_has_diverged(&cluster, corrupt);
+}
+
+/// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
+/// Both replicas keep running, but neither reports a matching digest.
+#[test]
+fn p58_two_diverged_replicas_report_no_match() {
+    let (mut cluster, leader, _) = start(2, INTERVAL);
+    assert_eq!(compare(&mut cluster), [true; 2]);
+    flip_a_bit(&cluster, leader);
+    let last = cluster.nodes[leader].raft().last().index;
+    assert_eq!(compare(&mut cluster), [false; 2]);
+    for node in &cluster.nodes {
+        // The command is followed by at least two comparisons of three entries each.
+        assert!(node.applier.applied().index >= last + 7);
+        assert_eq!(node.stopped, None);
+    }
+}
+
+#[test]
+fn idle_cluster_writes_nothing() {
+    let (mut cluster, ..) = start(3, INTERVAL);
+    assert_eq!(compare(&mut cluster), [true; 3]);
+    let entries_and_appends = |cluster: &Cluster<Sum>| {
+        Vec::from_iter(
+            cluster
+                .nodes
+                .iter()
+                .map(|it| (it.raft().last(), it.appends)),
+        )
+    };
+    cluster.pass(5 * ELECTION);
+    let before = entries_and_appends(&cluster);
+    cluster.pass(200 * INTERVAL);
+    assert_eq!(entries_and_appends(&cluster), before);
+}

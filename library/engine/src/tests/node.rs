@@ -1,0 +1,270 @@
+//! One replica of a simulated cluster. It replaces the runtime's threads with one step per tick.
+
+use std::sync::mpsc::Receiver;
+
+use little_raft_core::Change;
+
+use super::cluster::{Settings, TICK};
+use super::*;
+use crate::error::{MembersError, StartError};
+use crate::event::Event;
+use crate::proposal::ProposeOptions;
+
+/// The size of a snapshot chunk.
+const CHUNK_BYTES: usize = 4 << 10;
+
+pub(super) struct Node<M: RawStateMachine> {
+    pub(super) engine: Engine<M>,
+    pub(super) applier: Applier<M>,
+    pub(super) storage: MemoryStorage,
+    /// The time that the state machine takes for the entry at an index.
+    pub(super) cost: Box<dyn Fn(u64) -> Duration>,
+    /// The time that it takes to commit a batch.
+    pub(super) commit_cost: Duration,
+    /// Whether writes to the log are blocked.
+    pub(super) is_log_blocked: bool,
+    /// The number of appends to the storage.
+    pub(super) appends: usize,
+    pub(super) events: Vec<Event>,
+    pub(super) stopped: Option<StopReason>,
+    pub(super) inbox: Vec<EngineInput<M>>,
+    pub(super) works: VecDeque<ApplyWork<M>>,
+    /// The time spent on the current slice of work.
+    spent: Duration,
+    scheduler: Scheduler<M>,
+    log: LogWriter,
+    writes: Vec<LogWork>,
+    files: FileWorker,
+    /// The outgoing snapshots, each with its recipient and the offsets of the requested chunks.
+    sources: Vec<(ReplicaId, Source<M::Snapshot>, Receiver<u64>)>,
+}
+
+impl<M: RawStateMachine + Clone> Node<M> {
+    pub(super) fn start(
+        identity: &Identity,
+        storage: MemoryStorage,
+        settings: &Settings<M>,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        let mut machine = settings.machine.clone();
+        let replica =
+            StartingReplica::open(Box::new(storage.clone()), identity, &mut machine, now)?;
+        let mut config = Config::new(replica.identity());
+        config.bootstrap_wait = Duration::ZERO;
+        let engine = EngineConfig {
+            random: crc32c::crc32c(
+                &[config.id.0, config.incarnation]
+                    .map(u64::to_le_bytes)
+                    .concat(),
+            ),
+            ..settings.engine
+        };
+        let parts = replica.begin(machine, config, engine, settings.applier, now)?;
+        Ok(Self {
+            engine: parts.engine,
+            applier: parts.applier,
+            storage,
+            cost: Box::new(|_| Duration::ZERO),
+            commit_cost: Duration::ZERO,
+            is_log_blocked: false,
+            appends: 0,
+            events: Vec::new(),
+            stopped: None,
+            inbox: Vec::new(),
+            works: VecDeque::new(),
+            spent: Duration::ZERO,
+            scheduler: Scheduler::default(),
+            log: parts.log,
+            writes: Vec::new(),
+            files: parts.files,
+            sources: Vec::new(),
+        })
+    }
+
+    /// Stops the node without transferring leadership, and completes its pending requests.
+    pub(super) fn stop(&mut self) {
+        self.stop_with(StopReason::Requested);
+    }
+
+    fn stop_with(&mut self, reason: StopReason) {
+        self.engine.stop(reason == StopReason::Removed).wake_all();
+        self.stopped = Some(reason);
+    }
+
+    /// Runs the node for one tick, and returns the messages that it sends.
+    pub(super) fn tick(&mut self, now: Now) -> Vec<Message> {
+        if self.stopped.is_some() {
+            return Vec::new();
+        }
+        if let Err(reason) = self.apply() {
+            self.stop_with(reason);
+            return Vec::new();
+        }
+        self.read_chunks();
+        self.scheduler
+            .step(&mut self.engine, now, self.inbox.drain(..));
+        let mut outputs = self.engine.take_outputs(now);
+        self.writes.extend(outputs.write);
+        if !self.writes.is_empty() && !self.is_log_blocked {
+            let outcome = self.log.run(self.writes.drain(..)).unwrap();
+            outcome.for_each_input(|input| self.inbox.push(EngineInput::Raft(input)));
+            outputs.messages.extend(outcome.acknowledgement);
+            self.appends += 1;
+        }
+        for work in outputs.files {
+            self.inbox.push(self.files.run(work));
+        }
+        self.works.extend(outputs.apply);
+        self.events.extend(outputs.events);
+        outputs.ended.wake_all();
+        if let Some(reason) = outputs.stop {
+            self.stop_with(reason);
+        }
+        Vec::from_iter(outputs.messages.into_iter().map(|message| *message))
+    }
+
+    /// Runs each slice of work once its simulated duration has elapsed.
+    fn apply(&mut self) -> Result<(), StopReason> {
+        self.spent += TICK;
+        while let Some(work) = self.works.front() {
+            let (mut entries, time) = self.next_slice(work);
+            if time > self.spent {
+                return Ok(());
+            }
+            self.spent -= time;
+            let work = self.works.pop_front().expect("queue should not be empty");
+            let done = self.applier.run_until(work, &mut || {
+                entries = entries.saturating_sub(1);
+                entries == 0
+            })?;
+            self.handle_outcome(done);
+        }
+        self.spent = Duration::ZERO;
+        Ok(())
+    }
+
+    /// Returns the number of entries in the next slice, and its duration.
+    fn next_slice(&self, work: &ApplyWork<M>) -> (u64, Duration) {
+        let ApplyWork::Batch(batch) = work else {
+            return (0, Duration::ZERO);
+        };
+        let (mut entries, mut time) = (0, Duration::ZERO);
+        let mut indices = self.applier.applied().index + 1..=batch.apply.last().unwrap_or(0);
+        while let Some(index) = indices.next().filter(|_| time < APPLY_SLICE) {
+            (entries, time) = (entries + 1, time + (self.cost)(index));
+        }
+        (entries, time + self.commit_cost)
+    }
+
+    fn handle_outcome(&mut self, done: ApplyOutcome<M>) {
+        self.inbox.extend(done.versions.map(EngineInput::Versions));
+        self.inbox.extend(done.applied.map(EngineInput::Applied));
+        if let Some(rest) = done.rest {
+            self.works.push_front(rest);
+        }
+        match done.job {
+            None => {}
+            Some(Job::Save(base, mut snapshot)) => {
+                crate::storage::save(&self.storage, &base, &mut snapshot).unwrap();
+                self.inbox.push(EngineInput::SnapshotSaved(Ok(base)));
+            }
+            Some(Job::Serve(to, source)) => {
+                let (label, (offsets, requested)) = (source.label().clone(), channel());
+                let found = SnapshotRead::Found(ChunkReader { label, offsets });
+                self.inbox.push(EngineInput::SnapshotRead(to, found));
+                self.sources.push((to, source, requested));
+            }
+        }
+    }
+
+    fn read_chunks(&mut self) {
+        for (to, source, requested) in &mut self.sources {
+            for offset in requested.try_iter() {
+                let mut data = Vec::new();
+                source.write_from(offset, &mut data).unwrap();
+                let is_last = data.len() <= CHUNK_BYTES;
+                data.truncate(CHUNK_BYTES);
+                let chunk = source.label().chunk(offset, data.into(), is_last);
+                let read = SnapshotRead::Chunk(chunk.into());
+                self.inbox.push(EngineInput::SnapshotRead(*to, read));
+            }
+        }
+    }
+
+    pub(super) fn set_cost(&mut self, cost: Duration) {
+        self.cost = Box::new(move |_| cost);
+    }
+
+    pub(super) fn raft(&self) -> &little_raft_core::Raft {
+        self.engine.raft()
+    }
+
+    /// Returns whether the entry at `index` has been compacted in the storage.
+    pub(super) fn has_compacted(&self, index: u64) -> bool {
+        let entries = self.storage.reader().entries(index, index, 1);
+        matches!(entries, Err(crate::error::StorageError::Compacted(_)))
+    }
+
+    pub(super) fn propose(
+        &mut self,
+        command: impl Into<M::Command>,
+    ) -> Pending<M::Response, ProposeError> {
+        self.propose_with(command, ProposeOptions::new())
+    }
+
+    pub(super) fn propose_with(
+        &mut self,
+        command: impl Into<M::Command>,
+        options: ProposeOptions,
+    ) -> Pending<M::Response, ProposeError> {
+        let command = command.into();
+        let bytes = (M::COMMAND_ENCODING.encode)(&command).unwrap();
+        let (kind, payload) = match options.once {
+            Some(once) => (
+                EntryKind::Session,
+                SessionCommand::Once(once, bytes).to_bytes(),
+            ),
+            None => (EntryKind::Command, bytes),
+        };
+        let (answer, pending) = Responder::new();
+        let mut submission = Submission::new(kind, payload, Waiter::Response(answer));
+        (submission.term, submission.within) = (options.term, options.within);
+        submission.min_version = M::min_version(&command);
+        self.inbox.push(EngineInput::Propose(submission));
+        pending
+    }
+
+    pub(super) fn read<T: Send + 'static>(
+        &mut self,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        let (answer, pending) = Responder::new();
+        let read_fn = |machine: &M, _| f(machine);
+        let task = crate::read::ClosureRead { read_fn, answer };
+        self.inbox.push(EngineInput::Read(Box::new(task)));
+        pending
+    }
+
+    /// Requests a membership change with the defaults of the public API, as modified by `adjust`.
+    pub(super) fn change_with(
+        &mut self,
+        changes: impl Into<Vec<Change>>,
+        adjust: impl FnOnce(&mut ChangeRequest),
+    ) -> Pending<Membership, MembersError> {
+        let (answer, pending) = Responder::new();
+        let mut request = ChangeRequest {
+            changes: changes.into(),
+            expecting: None,
+            within: Duration::from_secs(60),
+            awaits_voters: true,
+            answer,
+        };
+        adjust(&mut request);
+        self.inbox.push(EngineInput::ChangeMembers(request.into()));
+        pending
+    }
+
+    pub(super) fn change(&mut self, change: Change) -> Pending<Membership, MembersError> {
+        self.change_with([change], |_| {})
+    }
+}

@@ -1,0 +1,133 @@
+//! Sessions, which ensure that a retried command is applied exactly once.
+
+use super::cluster::{Cluster, TICK};
+use super::*;
+use crate::proposal::ProposeOptions;
+use crate::session::{Once, Session};
+
+fn register(cluster: &mut Cluster, node: usize) -> Session {
+    let (answer, pending) = Responder::new();
+    let payload = SessionCommand::Register.to_bytes();
+    let submission = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
+    cluster.nodes[node]
+        .inbox
+        .push(EngineInput::Propose(submission));
+    cluster.wait(pending).expect("session should be registered")
+}
+
+fn propose(
+    cluster: &mut Cluster,
+    node: usize,
+    command: &str,
+    once: Once,
+) -> Result<usize, ProposeError> {
+    let pending = cluster.nodes[node].propose_with(command, ProposeOptions::new().once(once));
+    cluster.wait(pending)
+}
+
+#[test]
+fn p56_snapshot_transfers_sessions() {
+    let (mut cluster, leader, follower) =
+        <Cluster>::start_with(3, |it| it.applier.snapshot_entries = 20);
+    cluster.nodes[follower].stop();
+    let once = register(&mut cluster, leader).once();
+    assert_eq!(propose(&mut cluster, leader, "once", once), Ok(1));
+    let index = cluster.nodes[leader].raft().last().index;
+    cluster.until(|cluster| {
+        cluster.propose(leader, "more").unwrap();
+        cluster.nodes[leader].has_compacted(index)
+    });
+    cluster.restart(follower).unwrap();
+    let restored = cluster.read(follower).unwrap();
+    assert_eq!(restored.snapshots_restored, 1);
+    assert_eq!(propose(&mut cluster, follower, "once", once), Ok(1));
+    assert_eq!(cluster.read(follower).unwrap().commands, restored.commands);
+}
+
+/// One response is restored from the snapshot, and the other by replaying the log.
+#[test]
+fn p56_sessions_survive_restart() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    let mut session = register(&mut cluster, node);
+    let (early, late) = (session.once(), session.once());
+    assert_eq!(propose(&mut cluster, node, "early", early), Ok(1));
+    cluster.take_snapshot(node).unwrap();
+    assert_eq!(propose(&mut cluster, node, "late", late), Ok(2));
+    cluster.restart(node).unwrap();
+    assert_eq!(cluster.read(node).unwrap().snapshots_restored, 1);
+    assert_eq!(propose(&mut cluster, node, "early", early), Ok(1));
+    assert_eq!(propose(&mut cluster, node, "late", late), Ok(2));
+    assert_eq!(cluster.read(node).unwrap().commands, ["early", "late"]);
+}
+
+/// A client on each node retries while successive leaders are partitioned.
+#[test]
+fn p56_commands_apply_once_across_failovers() {
+    let (mut cluster, ..) = Cluster::start();
+    let mut sessions = [0, 1, 2].map(|node| register(&mut cluster, node));
+    let mut proposed = Vec::new();
+    // Each round starts the partition at another stage of replication.
+    for round in 0..6 {
+        let leader = cluster.leader();
+        let keys = sessions.each_mut().map(Session::once);
+        let commands = [0, 1, 2].map(|node| format!("{round}: {node}"));
+        let attempt = |cluster: &mut Cluster, node: usize| {
+            let options = ProposeOptions::new().once(keys[node]).within(50 * TICK);
+            cluster.nodes[node].propose_with(&commands[node], options)
+        };
+        let mut attempts = [0, 1, 2].map(|node| Some(attempt(&mut cluster, node)));
+        cluster.pass(round * TICK);
+        cluster.isolate(leader);
+        let mut has_stepped_down = false;
+        cluster.until(|cluster| {
+            if cluster.nodes[leader].raft().leader().is_none() {
+                has_stepped_down = true;
+                cluster.heal();
+            }
+            for (node, slot) in attempts.iter_mut().enumerate() {
+                if let Some(Err(error)) = slot.take_if(|it| it.is_ready()).map(Pending::wait) {
+                    assert!(
+                        error.is_unknown() || error == ProposeError::NoLeader,
+                        "{error}"
+                    );
+                    *slot = Some(attempt(cluster, node));
+                }
+            }
+            has_stepped_down && attempts.iter().all(Option::is_none)
+        });
+        sessions
+            .iter_mut()
+            .zip(keys)
+            .for_each(|(session, once)| session.settle(once));
+        proposed.extend(commands);
+        let mut applied = cluster.read(leader).unwrap().commands;
+        applied.sort();
+        assert_eq!(applied, proposed);
+    }
+}
+
+#[test]
+fn invalid_session_attempts_are_rejected() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let mut session = register(&mut cluster, leader);
+    let (first, open) = (session.once(), session.once());
+    session.settle(first);
+    let third = session.once();
+    assert_eq!(propose(&mut cluster, leader, "third", third), Ok(1));
+    let session = session.id() + 1_000;
+    let unknown = Once { session, ..open };
+    for (command, once, error) in [
+        ("first", first, ProposeError::Settled { number: 1 }),
+        ("open", unknown, ProposeError::SessionExpired { session }),
+        ("other", third, ProposeError::NumberTaken { number: 3 }),
+    ] {
+        assert!(error.to_string().contains("not applied"), "{error}");
+        for node in [leader, follower] {
+            assert_eq!(
+                propose(&mut cluster, node, command, once),
+                Err(error.clone())
+            );
+        }
+    }
+    assert_eq!(cluster.read(follower).unwrap().commands, ["third"]);
+}
