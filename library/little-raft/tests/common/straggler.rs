@@ -7,9 +7,9 @@ use std::fs;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
-use little_raft::{Builder, Replica};
 
 use super::proxy::Proxy;
 use super::{Dir, Journal, Watchdog, members, outcome, timing, until};
@@ -18,7 +18,7 @@ use super::{Dir, Journal, Watchdog, members, outcome, timing, until};
 pub const STRAGGLER: u64 = 3;
 /// The approximate size of a snapshot.
 pub const STATE_BYTES: u64 = 4 << 20;
-pub const COMMANDS: u64 = 62;
+const COMMANDS: u64 = 62;
 
 /// Three replicas, one of them behind a proxy.
 pub struct TestCluster {
@@ -45,15 +45,6 @@ impl TestCluster {
     }
 
     pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
-        self.start_with(id, machine, |builder| builder)
-    }
-
-    pub fn start_with<M: RawStateMachine>(
-        &self,
-        id: u64,
-        machine: M,
-        adjust: impl Fn(Builder<M>) -> Builder<M>,
-    ) -> Replica<M> {
         let builder = Replica::<M>::builder(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
@@ -75,7 +66,7 @@ impl TestCluster {
             STRAGGLER => builder.listen(self.straggler_listens.clone()),
             _ => builder,
         };
-        adjust(builder)
+        builder
             .start_any(super::prepared(machine))
             .and_then(super::await_start)
             .expect("replica should start")
@@ -131,13 +122,7 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
 /// Returns two replicas that have applied the commands one at a time, so that their snapshots have
 /// the same positions. Their logs are compacted.
 pub fn filled(cluster: &TestCluster) -> [Replica<Journal>; 2] {
-    fill(
-        cluster,
-        [1, 2].map(|id| cluster.start(id, Journal::default())),
-    )
-}
-
-pub fn fill(cluster: &TestCluster, pair: [Replica<Journal>; 2]) -> [Replica<Journal>; 2] {
+    let pair = [1, 2].map(|id| cluster.start(id, Journal::default()));
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {

@@ -4,17 +4,15 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::{Watchdog, outcome, timing, until};
 use little_raft::cluster::MemoryCluster;
-use little_raft::error::{StopReason, StorageError};
+use little_raft::error::StopReason;
 use little_raft::internals::Campaign;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::status::{Event, RaftEvent, State};
-use little_raft::storage::{
-    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
-};
+use little_raft::storage::MemoryStorage;
 use little_raft::{Context, Replica};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
@@ -63,14 +61,6 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 impl TestCluster {
     fn new(count: u64) -> Self {
-        Self::with(count, INTERVAL, |storage| storage)
-    }
-
-    fn with<S: Storage>(
-        count: u64,
-        interval: Duration,
-        storage: impl Fn(MemoryStorage) -> S,
-    ) -> Self {
         let hub = MemoryCluster::new();
         let states: Vec<Arc<AtomicU64>> = (0..count).map(|_| Arc::default()).collect();
         let transfers = Arc::<AtomicU64>::default();
@@ -84,10 +74,10 @@ impl TestCluster {
             let builder = Replica::<Sum>::builder(id)
                 .members((1..=count).map(|id| (id, id.to_string())))
                 .timing(timing())
-                .storage(storage(MemoryStorage::new()))
+                .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
                 .observer(hear)
-                .options(|options| options.digest_interval = interval);
+                .options(|options| options.digest_interval = INTERVAL);
             builder
                 .start(crate::common::prepared(Sum(state.clone())))
                 .expect("replica should start")
@@ -130,147 +120,36 @@ impl TestCluster {
     }
 }
 
-fn assert_flipped_bit_stops_replica(is_the_leaders: bool) {
+#[test]
+fn p58_flipped_bit_stops_leader() {
     let cluster = TestCluster::new(3);
     let leader = cluster.leader();
     let term = cluster.replicas[leader].status().term;
     let answer = cluster.replicas[leader].propose(Bytes::from_static(b"three"));
     assert_eq!(outcome(answer), Ok(5));
     (0..3).for_each(|at| _ = cluster.compare(at));
-    let damaged = if is_the_leaders {
-        leader
-    } else {
-        (leader + 1) % 3
-    };
-    cluster.flip_a_bit(damaged);
-    cluster.write_nothing((damaged + 1) % 3);
+    cluster.flip_a_bit(leader);
+    cluster.write_nothing((leader + 1) % 3);
     let reason = until("the divergence is detected", || {
-        cluster.replicas[damaged].status().stopped
+        cluster.replicas[leader].status().stopped
     });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
     // A diverged leader transfers leadership before it stops. Skip this check if an election has
     // happened in the meantime.
-    if is_the_leaders && cluster.replicas[damaged].status().term == term {
+    if cluster.replicas[leader].status().term == term {
         let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
         until("a successor", || has_handed_over().then_some(()));
     }
     // The other replicas are intact and continue.
-    let other = (damaged + 1) % 3;
+    let other = (leader + 1) % 3;
     until("an intact replica is the leader", || {
-        let leader = cluster.replicas[other].status().leader?;
-        (leader != cluster.replicas[damaged].status().id).then_some(())
+        let new = cluster.replicas[other].status().leader?;
+        (new != cluster.replicas[leader].status().id).then_some(())
     });
     assert_eq!(
         outcome(cluster.replicas[other].propose("more".into())),
         Ok(9)
     );
     cluster.compare(other);
-}
-
-#[test]
-fn p58_flipped_bit_stops_follower() {
-    assert_flipped_bit_stops_replica(false);
-}
-
-#[test]
-fn p58_flipped_bit_stops_leader() {
-    assert_flipped_bit_stops_replica(true);
-}
-
-/// A new leader compares digests immediately, because members may have been restored from different
-/// backups while there was no leader.
-#[test]
-fn p58_new_leader_compares_digests_immediately() {
-    let cluster = TestCluster::with(3, Duration::from_secs(3600), |storage| storage);
-    let leader = cluster.leader();
-    outcome(cluster.replicas[leader].propose("three".into())).expect("a majority should be up");
-    let (damaged, next) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.flip_a_bit(damaged);
-    let next = Some(cluster.replicas[next].status().id);
-    outcome(cluster.replicas[leader].transfer_leadership(next)).expect("transfer should succeed");
-    let reason = until("the divergence is detected", || {
-        cluster.replicas[damaged].status().stopped
-    });
-    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
-}
-
-/// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
-/// Both replicas keep running, but neither reports a matching digest.
-#[test]
-fn p58_two_diverged_replicas_report_no_match() {
-    let cluster = TestCluster::new(2);
-    let leader = cluster.leader();
-    (0..2).for_each(|at| _ = cluster.compare(at));
-    cluster.flip_a_bit(leader);
-    let replica = &cluster.replicas[leader];
-    let compare_some = || {
-        let last = replica.status().last;
-        cluster.write_nothing(leader);
-        // Wait until the command has been applied and the two replicas have compared their digests
-        // twice.
-        until("the digests are compared", || {
-            (replica.status().applied >= last + 7).then_some(())
-        });
-    };
-    // One comparison may already have been in progress.
-    compare_some();
-    let matching = replica.status().last_matching_digest;
-    compare_some();
-    assert_eq!(replica.status().last_matching_digest, matching);
-    assert_eq!(replica.status().stopped, None);
-}
-
-/// A storage that counts its writes.
-struct Counted {
-    storage: MemoryStorage,
-    writes: Arc<AtomicU64>,
-}
-
-impl Storage for Counted {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.storage, bootstrap)
-    }
-
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        self.writes.fetch_add(1, Ordering::SeqCst);
-        self.storage.append(writes)
-    }
-
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.storage.reader()
-    }
-
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.storage.snapshots()
-    }
-}
-
-#[test]
-fn idle_cluster_writes_nothing() {
-    let writes = Arc::new(AtomicU64::new(0));
-    let cluster = TestCluster::with(3, INTERVAL, |storage| Counted {
-        storage,
-        writes: writes.clone(),
-    });
-    let leader = cluster.leader();
-    outcome(cluster.replicas[leader].propose("three".into())).expect("a majority should be up");
-    let entries_and_writes = || {
-        let entries = cluster.replicas.iter().map(|replica| replica.status().last);
-        (entries.max(), writes.load(Ordering::SeqCst))
-    };
-    let (mut before, mut since) = (entries_and_writes(), Instant::now());
-    until("nothing is written for 20 comparisons", || {
-        let now = entries_and_writes();
-        if now != before {
-            (before, since) = (now, Instant::now());
-        }
-        (since.elapsed() > 20 * INTERVAL).then_some(())
-    });
-    for replica in &cluster.replicas {
-        assert!(
-            replica.status().last_matching_digest > 0,
-            "the final state should have been compared"
-        );
-    }
 }

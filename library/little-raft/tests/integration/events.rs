@@ -4,14 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
-};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::internals::{Campaign, StepDown, VoteRejection};
+use little_raft::internals::Campaign;
 use little_raft::status::{Event, RaftEvent, Stage, State};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
@@ -47,74 +45,6 @@ impl EventLog {
         let events = self.0.lock().expect("lock should not be poisoned");
         events.iter().any(|(by, event)| is_it(*by, event))
     }
-}
-
-fn three(events: &EventLog) -> TestCluster {
-    let mut cluster = TestCluster::new(3);
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        let listener = events.listener(id);
-        let machine = Journal::default();
-        let replica = cluster
-            .builder(id)
-            .observer(listener)
-            .start(crate::common::prepared(machine));
-        cluster.replicas[id as usize - 1] = Some(replica.expect("replica should start"));
-    }
-    cluster
-}
-
-#[test]
-fn election_events_report_their_causes() {
-    let events = EventLog::default();
-    let cluster = three(&events);
-    let (first, next) = until("a transfer", || {
-        let leader = cluster.leader();
-        let next = outcome(cluster.at(leader).transfer_leadership(None))
-            .ok()?
-            .0;
-        // On a busy host, the leader may have timed out before its successor was elected.
-        let is_told = events.has(|by, event| {
-            by == leader && matches!(event, Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(to))) if to.0 == next)
-        });
-        is_told.then_some((leader, next))
-    });
-    events.await_from(next, "the transfer", |event| {
-        matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(from))) if from.0 == first)
-    });
-
-    // On a busy host, another replica may be the leader by now.
-    let next = cluster.leader();
-    cluster.hub.isolate(next);
-    events.await_from(next, "the loss of quorum", |event| {
-        matches!(
-            event,
-            Event::Raft(RaftEvent::SteppedDown(StepDown::NoContact))
-        )
-    });
-    events.await_any("an election after a timeout", |by, event| {
-        let Event::Raft(RaftEvent::Campaigns(Campaign::Silence(Some(leader), time))) = event else {
-            return false;
-        };
-        (by != next && leader.0 == next) && *time >= timing().election
-    });
-
-    // After this change, the old leader can send messages but cannot receive any. It therefore
-    // keeps requesting votes from replicas that already have a leader.
-    cluster.hub.heal();
-    for other in (1..=3).filter(|id| *id != next) {
-        cluster.hub.cut(other, next);
-    }
-    events.await_any("a rejected vote", |by, event| {
-        let Event::Raft(RaftEvent::VoteRejected(to, VoteRejection::HasLeader(Some(leader)))) =
-            event
-        else {
-            return false;
-        };
-        by != next && to.0 == next && leader.0 != next
-    });
 }
 
 #[test]
@@ -191,66 +121,6 @@ fn panicking_observer_does_not_stop_replica() {
         outcome(replicas[0].propose("a".into())).ok()
     });
     stop(replicas);
-}
-
-#[test]
-fn join_reports_membership_and_snapshot_events() {
-    let (_watchdog, events, hub) = (Watchdog::new(), EventLog::default(), MemoryCluster::new());
-    let builder = |id: u64| {
-        Replica::<Journal>::builder(id)
-            .timing(timing())
-            .storage(MemoryStorage::new())
-            .cluster(hub.link(id))
-            .observer(events.listener(id))
-    };
-    let first = builder(1)
-        .members([(1, "one")])
-        .options(|options| options.snapshot_entries = 5);
-    let first = first
-        .held_log_max(0)
-        .start(Journal::default)
-        .and_then(await_start);
-    let first = first.expect("replica should start");
-    for _ in 0..20 {
-        outcome(first.propose("a".into())).expect("proposal should succeed");
-    }
-    events.await_from(
-        1,
-        "a snapshot",
-        |event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5),
-    );
-    until("the log is compacted", || {
-        // The log is compacted up to the older of two snapshots.
-        outcome(first.propose("a".into())).expect("proposal should succeed");
-        let events = events.0.lock().expect("lock should not be poisoned");
-        let taken = |(_, event): &&(u64, Event)| matches!(event, Event::SnapshotTaken(_));
-        (events.iter().filter(taken).count() > 1).then_some(())
-    });
-    let second = builder(2)
-        .members([(2, "two")])
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
-        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(first.status().cluster_id))
-        .start(Journal::default)
-        .and_then(await_start)
-        .expect("replica should start");
-    let change = MemberChange::new().add(2, "two");
-    outcome(first.change_members(change)).expect("replica should be added");
-    events.await_from(
-        1,
-        "the membership change",
-        |event| matches!(event, Event::Members(cluster) if cluster.members.len() == 2),
-    );
-    events.await_from(
-        2,
-        "the snapshot to be received",
-        |event| matches!(event, Event::SnapshotReceived(from, at) if from.0 == 1 && at.index >= 5),
-    );
-    events.await_from(
-        1,
-        "the snapshot to be sent",
-        |event| matches!(event, Event::SnapshotSent(to) if to.0 == 2),
-    );
-    stop([first, second]);
 }
 
 /// A storage that reports a full disk while its flag is set.

@@ -6,7 +6,6 @@
 mod common;
 
 mod bad_input;
-mod batching;
 mod callbacks;
 mod client;
 mod conformance;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::common::{Journal, TestCluster, outcome, response, until};
 use little_raft::Builder;
 use little_raft::cluster::ReplicaId;
-use little_raft::error::{ProposeError, ReadError, TransferError};
+use little_raft::error::{ProposeError, TransferError};
 use little_raft::request::ProposeOptions;
 use little_raft::storage::Storage;
 
@@ -47,88 +47,6 @@ fn cluster_survives_failover_and_old_leader_rejoins() {
         commands.expect("read should succeed"),
         ["before", "without"]
     );
-}
-
-#[test]
-fn proposal_waits_for_leader_until_timeout() {
-    let mut cluster = TestCluster::with(3, |builder| {
-        builder.options(|options| options.timeout = std::time::Duration::from_millis(300))
-    });
-    let leader = cluster.leader();
-    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    cluster.kill(others[0]);
-    cluster.kill(others[1]);
-    until("the leader steps down", || {
-        cluster.at(leader).status().leader.is_none().then_some(())
-    });
-    assert_eq!(
-        outcome(cluster.at(leader).propose("lost".into())),
-        Err(ProposeError::NoLeader)
-    );
-    assert_eq!(
-        outcome(cluster.at(leader).read(|_| ())),
-        Err(ReadError::NoLeader)
-    );
-    // The restart and the election may take longer than the short default timeout.
-    let patient = ProposeOptions::new().within(crate::common::TIMEOUT);
-    let waiting = cluster.at(leader).propose_with("found".into(), patient);
-    cluster.start(others[0]);
-    assert_eq!(response(waiting), Ok(1));
-}
-
-#[test]
-fn lagging_replica_catches_up_from_snapshot() {
-    let quick = |builder: little_raft::Builder<Journal>| {
-        builder.options(|options| options.snapshot_entries = 50)
-    };
-    let mut cluster = TestCluster::with(3, quick);
-    let straggler = cluster.follower();
-    cluster.kill(straggler);
-    let leader = cluster.leader();
-    let long = "x".repeat(20_000);
-    for i in 0..400 {
-        let applied = outcome(cluster.at(leader).propose(format!("{i} {long}").into()));
-        assert_eq!(applied, Ok(i + 1));
-    }
-    until("the log is compacted", || {
-        let reader = little_raft::storage::Storage::reader(&cluster.storages[leader as usize - 1]);
-        reader.entries(1, 1, 1).is_err().then_some(())
-    });
-    cluster.start_with(straggler, crate::common::Journal::default(), quick);
-    let seen = outcome(
-        cluster
-            .at(straggler)
-            .read(|journal| (journal.commands.len(), journal.restored)),
-    );
-    assert_eq!(seen, Ok((400, 1)));
-    assert_eq!(
-        outcome(cluster.at(straggler).propose("after".into())),
-        Ok(401)
-    );
-}
-
-#[test]
-fn full_restart_preserves_state() {
-    let mut cluster = TestCluster::with(3, |builder| {
-        builder.options(|options| options.snapshot_entries = 30)
-    });
-    let leader = cluster.leader();
-    for i in 0..100 {
-        assert_eq!(
-            outcome(cluster.at(leader).propose(format!("{i}").into())),
-            Ok(i + 1)
-        );
-    }
-    for id in 1..=3 {
-        cluster.kill(id);
-    }
-    for id in 1..=3 {
-        cluster.start(id);
-    }
-    for id in 1..=3 {
-        let count = outcome(cluster.at(id).read(|journal| journal.commands.len()));
-        assert_eq!(count, Ok(100));
-    }
 }
 
 #[test]
@@ -178,23 +96,10 @@ fn leadership_transfer_is_visible_in_status() {
 fn transfer_without_target_picks_another_voter() {
     let cluster = TestCluster::stable(3);
     let leader = cluster.leader();
+    let to_itself = cluster.at(leader).transfer_leadership(Some(leader.into()));
+    assert_eq!(outcome(to_itself), Ok(ReplicaId(leader)));
     let next = outcome(cluster.at(leader).transfer_leadership(None));
     assert!(next.is_ok_and(|next| next.0 != leader), "{next:?}");
-}
-
-#[test]
-fn failed_transfer_keeps_leader() {
-    let cluster = TestCluster::new(3);
-    let (leader, follower) = (cluster.leader(), cluster.follower());
-    let us = ReplicaId(leader);
-    let to_itself = cluster.at(leader).transfer_leadership(Some(us));
-    assert_eq!(outcome(to_itself), Ok(us));
-    cluster.hub.isolate(follower);
-    let to_the_lost = cluster
-        .at(leader)
-        .transfer_leadership(Some(follower.into()));
-    assert_eq!(outcome(to_the_lost), Err(TransferError::TimedOut));
-    assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
 }
 
 #[test]

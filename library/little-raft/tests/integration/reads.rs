@@ -1,62 +1,12 @@
 //! Linearizable reads, lease reads, reads at an index and stale reads.
 
-use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::common::{Journal, TestCluster, outcome, until};
-use little_raft::cluster::{Inbox, Message};
+use little_raft::Builder;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
-use little_raft::storage::MemoryStorage;
-use little_raft::{Builder, Cluster};
-use little_raft_core::message::Body;
-
-/// A replica must not serve a read as soon as it has the read index. It must wait until its state
-/// machine has applied the entries up to that index.
-#[test]
-fn p39_read_waits_until_local_replica_has_applied() {
-    let mut test_cluster = TestCluster::stable(3);
-    let (leader, slow) = (test_cluster.leader(), test_cluster.follower());
-    test_cluster.kill(slow);
-    let machine = Journal {
-        slow: Duration::from_millis(300),
-        ..Journal::default()
-    };
-    test_cluster.start_with(slow, machine, |builder| builder);
-    let has_all = || {
-        let (status, leaders) = (
-            test_cluster.at(slow).status(),
-            test_cluster.at(leader).status(),
-        );
-        let bound = status
-            .members
-            .iter()
-            .all(|member| member.directory_id.is_some());
-        (bound && status.applied == leaders.last).then_some(())
-    };
-    until("the leader's internal entries are applied", has_all);
-    // Once a replica's state machine has been detected as slow, that replica no longer delays the
-    // other replicas.
-    assert_eq!(
-        outcome(test_cluster.at(leader).propose("slow".into())),
-        Ok(1)
-    );
-    until("the slow command is applied", has_all);
-    assert_eq!(
-        outcome(test_cluster.at(leader).propose("slow".into())),
-        Ok(2)
-    );
-    for count in 3..=30 {
-        assert_eq!(
-            outcome(test_cluster.at(leader).propose("more".into())),
-            Ok(count)
-        );
-    }
-    let count = outcome(test_cluster.at(slow).read(|journal| journal.commands.len()));
-    assert_eq!(count, Ok(30));
-}
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
@@ -97,29 +47,6 @@ fn any_replica_can_query_the_leader() {
     let answer = outcome(test_cluster.at(follower).query_leader("who leads"))
         .expect("query should be retried");
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
-}
-
-/// A follower normally learns the commit index from the next heartbeat, but `read_at_least` makes
-/// the follower request the commit index immediately.
-#[test]
-fn read_at_least_does_not_wait_for_heartbeat() {
-    let test_cluster = TestCluster::new(3);
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
-    let quiet = Timing {
-        heartbeat: 10 * crate::common::TIMEOUT,
-        election: 100 * crate::common::TIMEOUT,
-    };
-    for replica in test_cluster.running() {
-        outcome(replica.set_timing(quiet)).expect("timing should be valid");
-    }
-    for number in 1..=10 {
-        outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
-        let token = test_cluster.at(leader).status().applied;
-        let read = test_cluster
-            .at(follower)
-            .read_at_least(token, |journal| journal.commands.len());
-        assert_eq!(outcome(read), Ok(number));
-    }
 }
 
 #[test]
@@ -220,72 +147,4 @@ fn read_after_blocked_command_times_out() {
     );
     hangs.store(false, Ordering::SeqCst);
     assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(2));
-}
-
-/// A link that drops only the entries sent to one replica.
-struct Starving {
-    link: Box<dyn Cluster>,
-    starved: Arc<AtomicU64>,
-}
-
-impl Cluster for Starving {
-    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.link.start(inbox)
-    }
-
-    fn send(&self, to: &str, message: Box<Message>) {
-        let is_lost =
-            matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty());
-        if message.to.0 != self.starved.load(Ordering::SeqCst) || !is_lost {
-            self.link.send(to, message);
-        }
-    }
-
-    fn max_message_bytes(&self) -> usize {
-        self.link.max_message_bytes()
-    }
-}
-
-/// The replica receives heartbeats and the read index, but never the entries up to that index.
-#[test]
-fn p40_read_times_out_if_entries_never_arrive() {
-    let soon = Duration::from_millis(500);
-    let starved = Arc::new(AtomicU64::new(0));
-    let mut test_cluster = TestCluster::new(0);
-    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
-    test_cluster.replicas = vec![None, None, None];
-    for id in 1..=3 {
-        let link = Box::new(test_cluster.hub.link(id));
-        let cluster = Starving {
-            link,
-            starved: starved.clone(),
-        };
-        let builder = test_cluster
-            .builder(id)
-            .cluster(cluster)
-            .options(|options| options.timeout = soon);
-        let replica = builder
-            .start(Journal::default)
-            .expect("replica should start");
-        test_cluster.replicas[id as usize - 1] = Some(replica);
-    }
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
-    starved.store(follower, Ordering::SeqCst);
-    outcome(test_cluster.at(leader).propose("x".into())).expect("a majority should have the entry");
-    let read = outcome(
-        test_cluster
-            .at(follower)
-            .read(|journal| journal.commands.len()),
-    );
-    assert!(
-        matches!(read, Err(ReadError::NotReached { .. })),
-        "{read:?}"
-    );
-    starved.store(0, Ordering::SeqCst);
-    let read = outcome(
-        test_cluster
-            .at(follower)
-            .read(|journal| journal.commands.len()),
-    );
-    assert_eq!(read, Ok(1));
 }

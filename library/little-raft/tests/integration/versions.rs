@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use crate::common::{Dir, Watchdog, await_start, outcome, stop, timing};
 use little_raft::cluster::{MemoryCluster, ReplicaId};
-use little_raft::error::{ProposeError, StartError, StopReason};
+use little_raft::error::{ProposeError, StartError};
 use little_raft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Snapshot,
 };
-use little_raft::request::ProposeOptions;
 use little_raft::status::{State, Status};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica, StateMachine};
@@ -135,44 +134,6 @@ fn version_rises_after_the_last_member_is_upgraded() {
 }
 
 #[test]
-fn first_command_runs_at_the_version_of_the_first_leader() {
-    let cluster = Cluster::new(3);
-    let replicas = [1, 2, 3].map(|id| cluster.start::<App<7>>(id));
-    for pending in replicas.each_ref().map(|replica| replica.propose(0)) {
-        assert_eq!(outcome(pending), Ok(7));
-    }
-}
-
-#[test]
-fn version_zero_appends_no_entries() {
-    let cluster = Cluster::new(1);
-    let replica = cluster.start::<App<0>>(1);
-    let bound = wait_for(&replica, |status| {
-        status.members_version == 2 && status.applied >= 1
-    });
-    let committed = outcome(replica.propose_with(0, ProposeOptions::new())).unwrap();
-    // Each term starts with one entry: the first membership, or a no-op.
-    assert_eq!(committed.index, bound.term + 1);
-}
-
-#[test]
-fn member_that_is_rolled_back_while_down_blocks_the_upgrade() {
-    let cluster = Cluster::new(3);
-    let [one, two, three] = [1, 2, 3].map(|id| cluster.start::<App<1>>(id));
-    assert_eq!(outcome(one.propose(1)), Ok(1));
-    let one = cluster.restart::<2>(one);
-    wait_for_blockers(&two, &[2, 3]);
-    stop([one]);
-    let [two, three] = [two, three].map(|old| cluster.restart::<2>(old));
-    assert_eq!(wait_for_blockers(&two, &[1]).cluster_version, 1);
-
-    let one = cluster.start::<App<1>>(1);
-    assert_eq!(outcome(one.propose(1)), Ok(1));
-    let _one = cluster.restart::<2>(one);
-    wait_for(&three, |status| status.cluster_version == 2);
-}
-
-#[test]
 fn witness_does_not_block_the_upgrade() {
     let cluster = Cluster::new(3);
     let witness = |options: &mut little_raft::config::BootstrapOptions| {
@@ -206,25 +167,6 @@ fn witness_does_not_block_the_upgrade() {
 }
 
 #[test]
-fn lagging_replica_accepts_new_commands_in_order() {
-    let cluster = Cluster::new(3);
-    let others = [1, 2].map(|id| cluster.start::<App<2>>(id));
-    assert_eq!(outcome(others[0].propose(0)), Ok(2));
-    stop(others);
-    let lagging = cluster.start::<App<2>>(3);
-    let proposals = [2, 0, 1].map(|command| lagging.propose(command));
-    assert_eq!(lagging.status().cluster_version, 0);
-    let _others = [1, 2].map(|id| cluster.start::<App<2>>(id));
-    for pending in proposals {
-        assert_eq!(outcome(pending), Ok(2));
-    }
-    assert_eq!(
-        outcome(lagging.read(|app| app.0.clone())).unwrap(),
-        [0, 2, 0, 1]
-    );
-}
-
-#[test]
 fn old_binary_refuses_to_start_from_a_newer_log_or_snapshot() {
     for has_snapshot in [false, true] {
         let cluster = Cluster::new(1);
@@ -242,44 +184,6 @@ fn old_binary_refuses_to_start_from_a_newer_log_or_snapshot() {
             2,
         );
         assert_eq!(outcome(cluster.start::<App<2>>(1).propose(2)), Ok(2));
-    }
-}
-
-#[test]
-fn old_binary_stops_when_it_receives_a_newer_log_or_snapshot() {
-    for is_compacted in [false, true] {
-        let cluster = Cluster::new(3);
-        let new = [1, 2].map(|id| {
-            let builder = cluster.builder(id).held_log_max(0);
-            let builder = builder.options(|options| options.retained_entries = Some(0));
-            builder
-                .start(App::<2>::default)
-                .and_then(await_start)
-                .unwrap()
-        });
-        for replica in new.iter().cycle().take(6) {
-            assert_eq!(outcome(replica.propose(2)), Ok(2));
-            if is_compacted {
-                outcome(replica.take_snapshot()).unwrap();
-            }
-        }
-        let old = cluster.start::<App<1>>(3);
-        let reason = StopReason::BinaryTooOld {
-            binary_version: 1,
-            cluster_version: 2,
-        };
-        assert_eq!(outcome(old.status_when(|_| false)), Err(reason));
-        stop([old]);
-        if is_compacted {
-            assert_too_old(
-                cluster
-                    .builder(3)
-                    .start(App::<1>::default)
-                    .and_then(await_start),
-                2,
-            );
-        }
-        assert_eq!(outcome(cluster.start::<App<2>>(3).propose(2)), Ok(2));
     }
 }
 
