@@ -57,26 +57,16 @@ fn join_reports_membership_and_snapshot_events() {
     for count in 1..=20 {
         assert_eq!(cluster.propose(leader, "x"), Ok(count));
     }
-    await_event(
-        &mut cluster,
-        leader,
-        |event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5),
-    );
+    let is_taken = |event: &Event| matches!(event, Event::SnapshotTaken(at) if at.index >= 5);
+    await_event(&mut cluster, leader, is_taken);
     let new = cluster.add_node();
     cluster.change(leader, Change::Add(voter(new))).unwrap();
-    await_event(
-        &mut cluster,
-        leader,
-        |event| matches!(event, Event::Members(it) if it.members.len() == 2),
-    );
-    await_event(
-        &mut cluster,
-        new,
-        |event| matches!(event, Event::SnapshotReceived(from, at) if *from == id(leader) && at.index >= 5),
-    );
-    await_event(
-        &mut cluster,
-        leader,
-        |event| matches!(event, Event::SnapshotSent(to) if *to == id(new)),
-    );
+    let is_added = |event: &Event| matches!(event, Event::Members(it) if it.members.len() == 2);
+    await_event(&mut cluster, leader, is_added);
+    await_event(&mut cluster, new, |event| match event {
+        Event::SnapshotReceived(from, at) => *from == id(leader) && at.index >= 5,
+        _ => false,
+    });
+    let is_sent = |event: &Event| matches!(event, Event::SnapshotSent(to) if *to == id(new));
+    await_event(&mut cluster, leader, is_sent);
 }

@@ -47,6 +47,31 @@ fn command_is_retried_until_outcome_is_known() {
 }
 
 #[test]
+fn p54_entry_replaced_by_new_leader_is_proposed_again() {
+    let (mut cluster, old, _) = Cluster::start();
+    cluster.isolate(old);
+    let lost = cluster.nodes[old].propose("lost");
+    let new = cluster.await_successor(old);
+    assert_eq!(cluster.propose(new, "kept"), Ok(1));
+    cluster.heal();
+    assert_eq!(cluster.wait(lost), Ok(2));
+    assert_eq!(cluster.read(old).unwrap().commands, ["kept", "lost"]);
+}
+
+/// The old leader's lost entries have indices beyond the end of the new leader's log. The entries
+/// must be proposed again, even though no new proposal extends the log to those indices.
+#[test]
+fn entries_beyond_new_leaders_log_are_proposed_again() {
+    let (mut cluster, old, _) = Cluster::start();
+    cluster.isolate(old);
+    let lost = [(); 5].map(|()| cluster.nodes[old].propose("lost"));
+    let new = cluster.await_successor(old);
+    cluster.until(|it| it.nodes[new].raft().committed() == it.nodes[new].raft().last().index);
+    cluster.heal();
+    assert_eq!(lost.map(|it| cluster.wait(it)), [1, 2, 3, 4, 5].map(Ok));
+}
+
+#[test]
 fn proposals_respect_their_timeouts() {
     let (mut cluster, old, _) = Cluster::start();
     let time_out = |cluster: &mut Cluster, command, timeout| {

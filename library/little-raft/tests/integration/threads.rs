@@ -275,27 +275,6 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
     );
 }
 
-#[test]
-fn p54_entry_replaced_by_new_leader_is_proposed_again() {
-    let test_cluster = TestCluster::new(3);
-    let old = test_cluster.leader();
-    test_cluster.hub.isolate(old);
-    let lost = test_cluster.at(old).propose("lost".into());
-    let other = another_leader(&test_cluster, old);
-    assert_eq!(
-        outcome(test_cluster.at(other).propose("kept".into())),
-        Ok(1)
-    );
-    test_cluster.hub.heal();
-    assert_eq!(outcome(lost), Ok(2));
-    let commands = outcome(
-        test_cluster
-            .at(old)
-            .read(|journal| journal.commands.clone()),
-    );
-    assert_eq!(commands.expect("read should succeed"), ["kept", "lost"]);
-}
-
 /// A follower stores an entry, but its acknowledgment never reaches the old leader. When a new
 /// leader commits the entry, the proposer must still receive the response.
 #[test]
@@ -332,32 +311,6 @@ fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
         let is_other = |status: &Status| status.state == State::Leader && status.id.0 != old;
         leaders.find(is_other).map(|status| status.id.0)
     })
-}
-
-/// The old leader's lost entries have indices beyond the end of the new leader's log. The entries
-/// must be proposed again, even though no new proposal extends the log to those indices.
-#[test]
-fn entries_beyond_new_leaders_log_are_proposed_again() {
-    let test_cluster = TestCluster::new(3);
-    let old = test_cluster.leader();
-    test_cluster.hub.isolate(old);
-    let lost: Vec<_> = (0..5)
-        .map(|number| {
-            test_cluster
-                .at(old)
-                .propose(format!("lost {number}").into())
-        })
-        .collect();
-    until("another leader that has committed", || {
-        let mut others = test_cluster.running().map(Replica::status);
-        others.find(|status| {
-            status.state == State::Leader && status.id.0 != old && status.committed == status.last
-        })
-    });
-    test_cluster.hub.heal();
-    for (count, pending) in (1..).zip(lost) {
-        assert_eq!(outcome(pending), Ok(count));
-    }
 }
 
 #[test]
