@@ -48,6 +48,7 @@ mod state_machine;
 mod telemetry;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unavailable;
 
 use std::time::Duration;
 
@@ -88,6 +89,7 @@ pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;
+pub use unavailable::Unavailable;
 
 pub use crate::pending::{Abandoned, Responder, Wait};
 

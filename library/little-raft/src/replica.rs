@@ -21,7 +21,7 @@ use little_raft_engine::read::ClosureRead;
 use little_raft_engine::session::Session;
 use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
-    ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
+    ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
@@ -283,7 +283,7 @@ impl<M: RawStateMachine> Replica<M> {
             out_of_contact,
         };
         let task = Box::new(ClosureRead { read_fn, answer });
-        self.runtime().serve_read(task);
+        self.runtime().apply_work(ApplyWork::Read(task));
         pending
     }
 
@@ -358,7 +358,7 @@ impl<M: RawStateMachine> Replica<M> {
         M: RawStateMachine<Kind = InMemory>,
     {
         let (answer, pending) = Responder::new();
-        self.runtime().take_snapshot(answer);
+        self.runtime().apply_work(ApplyWork::Snapshot(answer));
         pending
     }
 

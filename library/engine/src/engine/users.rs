@@ -16,6 +16,7 @@ use crate::requests::changes::ChangeRequest;
 use crate::requests::completions::Completions;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
+use crate::unavailable::Unavailable;
 
 /// The number of election timeouts that a failover with one split vote can take.
 const FAILOVER_TIMEOUTS: u32 = 5;
@@ -207,29 +208,8 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Stops the engine, and returns the completions of all pending requests. A request that may
     /// still take effect fails with an unknown outcome.
-    pub fn stop(&mut self, is_removed: bool) -> Completions {
-        self.end(is_removed, false)
-    }
-
-    /// Like [`stop`](Self::stop), for a replica that continues with a new engine after a repair.
-    pub fn stop_for_repair(&mut self) -> Completions {
-        self.end(false, true)
-    }
-
-    fn end(&mut self, is_removed: bool, is_repairing: bool) -> Completions {
-        let (propose, read, members) = if is_repairing {
-            (
-                ProposeError::Repairing,
-                ReadError::Repairing,
-                MembersError::Repairing,
-            )
-        } else {
-            (
-                ProposeError::Stopped,
-                ReadError::Stopped,
-                MembersError::Stopped,
-            )
-        };
+    pub fn stop(&mut self, cause: Unavailable, is_removed: bool) -> Completions {
+        let (propose, read, members) = cause.errors();
         let mut ended = mem::take(&mut self.outputs.ended);
         self.proposals.stop(&propose, &mut ended);
         self.reads.stop(&read, &mut ended);

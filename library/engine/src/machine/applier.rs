@@ -135,7 +135,7 @@ pub enum ApplyWork<M: RawStateMachine> {
 }
 
 /// A callback that reads entries or a view from the applier, and answers the request.
-pub type Export<M> = Box<dyn FnOnce(&Applier<M>) + Send>;
+pub type Export<M> = Box<dyn FnOnce(Result<&Applier<M>, ReadError>) + Send>;
 
 /// Waiters and the indices of their entries, in ascending order.
 pub type Waiters<R> = VecDeque<(u64, Waiter<R>)>;
@@ -329,7 +329,7 @@ impl<M: RawStateMachine> Applier<M> {
                 // not check again.
                 done.job = self.snapshot_if_due();
             }
-            ApplyWork::Export(export) => export(self),
+            ApplyWork::Export(export) => export(Ok(self)),
         }
         if done.applied.is_some() && self.reported_versions != *self.versions() {
             self.reported_versions = self.versions().clone();

@@ -271,7 +271,7 @@ fn reads_beyond_the_limit_are_rejected() {
     engine.take_outputs(START).ended.wake_all();
     assert!(second.is_ready() && !first.is_ready());
     assert_eq!(second.wait(), Err(ReadError::Busy));
-    engine.stop(false).wake_all();
+    engine.stop(crate::Unavailable::Stopped, false).wake_all();
     assert_eq!(first.wait(), Err(ReadError::Stopped));
 }
 

@@ -157,18 +157,18 @@ impl<M: RawStateMachine + Clone> Node<M> {
     }
 
     fn handle_outcome(&mut self, done: ApplyOutcome<M>) {
-        self.inbox.extend(done.versions.map(EngineInput::Versions));
+        self.inbox.extend(done.input);
         self.inbox.extend(done.applied.map(EngineInput::Applied));
         if let Some(rest) = done.rest {
             self.works.push_front(rest);
         }
         match done.job {
             None => {}
-            Some(Job::Save(base, mut snapshot)) => {
+            Some(SnapshotJob::Save(base, mut snapshot)) => {
                 crate::storage::save(&self.storage, &base, &mut snapshot).unwrap();
                 self.inbox.push(EngineInput::SnapshotSaved(Ok(base)));
             }
-            Some(Job::Serve(to, source)) => {
+            Some(SnapshotJob::Serve(to, source)) => {
                 let (label, (offsets, requested)) = (source.label().clone(), channel());
                 let found = SnapshotRead::Found(ChunkReader { label, offsets });
                 self.inbox.push(EngineInput::SnapshotRead(to, found));

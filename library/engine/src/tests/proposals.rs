@@ -348,7 +348,10 @@ fn snapshot_of_a_later_term_resends_commands_after_it() {
 fn stop_fails_sent_proposals_as_unknown_immediately() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
-    follower.engine.stop(false).wake_all();
+    follower
+        .engine
+        .stop(crate::Unavailable::Stopped, false)
+        .wake_all();
     assert_eq!(
         ended(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))

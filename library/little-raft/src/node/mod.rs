@@ -25,7 +25,7 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
-use little_raft_engine::{Engine, EngineInput, MissingState, StartingReplica, Workers};
+use little_raft_engine::{Engine, MissingState, StartingReplica, Workers};
 
 pub use self::jobs::Job;
 pub use self::running::{NodeInput, Running};
@@ -179,17 +179,15 @@ impl<M: RawStateMachine> Node<M> {
     }
 
     /// Stops the engine, completes its requests, and begins a repair if the reason is corruption.
-    /// Returns the proposals that the engine has not received.
-    pub fn stop_engine(&mut self, reason: StopReason) -> Vec<EngineInput<M>> {
+    pub fn stop_engine(&mut self, reason: StopReason) {
         self.status.engine_stopped(reason);
         let state = mem::replace(&mut self.state, State::Stopped);
         if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.healing.is_some())
         {
             self.repair(found);
         }
-        match state {
-            State::Running(running) => running.stop(),
-            _ => Vec::new(),
+        if let State::Running(running) = state {
+            running.stop();
         }
     }
 

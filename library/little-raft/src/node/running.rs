@@ -169,14 +169,12 @@ impl<M: RawStateMachine> Running<M> {
         Ok(timers.filter_map(|it| it.poll(now.monotonic)).collect())
     }
 
-    /// Completes all pending requests, and returns the proposals that the engine has not received.
-    pub(super) fn stop(mut self) -> Vec<EngineInput<M>> {
-        let completions = match self.status.stop_reason() {
-            _ if self.status.is_repairing() => self.engine.stop_for_repair(),
-            reason => self.engine.stop(reason == Some(StopReason::Removed)),
-        };
-        completions.wake_all();
-        self.scheduler.drain().collect()
+    /// Completes all pending requests.
+    pub(super) fn stop(mut self) {
+        let cause = self.status.unavailable();
+        let is_removed = self.status.stop_reason() == Some(StopReason::Removed);
+        self.engine.stop(cause, is_removed).wake_all();
+        self.scheduler.drain().for_each(|input| cause.reject(input));
     }
 
     fn handle(&mut self, now: Now, input: NodeInput<M>) {

@@ -29,7 +29,6 @@ mod pause;
 mod queue;
 mod raft_thread;
 mod read_snapshot;
-mod reject;
 mod stop;
 mod workers;
 
@@ -44,7 +43,6 @@ pub(crate) use self::background::Background;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 use self::read_snapshot::Downloads;
-use self::reject::reject;
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
 use crate::bootstrap::Bootstrap;
@@ -61,7 +59,7 @@ use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError}
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
-    Applier, ApplyWork, EngineInput, LogWork, ReadTask, RecordingChunk, Workers,
+    Applier, ApplyWork, EngineInput, LogWork, RecordingChunk, Unavailable, Workers,
 };
 
 /// The settings of a runtime, and the state that it shares with the startup code.
@@ -222,16 +220,25 @@ impl<M: RawStateMachine> Runtime<M> {
             EngineInput::Query(query, _) => query.len(),
             _ => 0,
         };
-        if let Err(rejected) = self.inbox.offer(input.into(), bytes) {
-            reject(rejected, &self.status);
+        if let Err((NodeInput::Engine(input), cause)) =
+            self.enqueue(&self.inbox, input.into(), bytes)
+        {
+            cause.reject(input);
         }
     }
 
-    /// Queues a snapshot request for the apply thread.
-    pub(crate) fn take_snapshot(&self, answer: Responder<u64, ReadError>) {
-        if let Err(Rejected::Closed(work)) = self.apply.offer(ApplyWork::Snapshot(answer), 0) {
-            self.discard([work]);
+    /// Queues a user's work for the apply thread, or rejects it likewise.
+    pub(crate) fn apply_work(&self, work: ApplyWork<M>) {
+        if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
+            cause.discard(work);
         }
+    }
+
+    fn enqueue<T>(&self, queue: &Queue<T>, item: T, bytes: usize) -> Result<(), (T, Unavailable)> {
+        queue.offer(item, bytes).map_err(|rejected| match rejected {
+            Rejected::Full(item) => (item, Unavailable::Busy),
+            Rejected::Closed(item) => (item, self.status.unavailable()),
+        })
     }
 
     /// Reads applied entries starting at `first`, and maps them with `select`. The list is empty if
@@ -261,23 +268,8 @@ impl<M: RawStateMachine> Runtime<M> {
         export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
     ) -> Pending<T, ReadError> {
         let (answer, pending) = Responder::new();
-        let answer = reject::GuardedResponder::new(answer, self.status.clone());
-        let export = move |applier: &Applier<M>| answer.send(export(applier));
-        // If the queue rejects the work item, the item is dropped. Dropping the item completes the
-        // request with an error.
-        let _ = self.apply.offer(ApplyWork::Export(Box::new(export)), 0);
+        let export = move |applier: Result<&Applier<M>, _>| answer.send(applier.and_then(export));
+        self.apply_work(ApplyWork::Export(Box::new(export)));
         pending
-    }
-
-    /// Queues a read for the apply thread, or rejects it if the queue is full.
-    pub(crate) fn serve_read(&self, task: Box<dyn ReadTask<M>>) {
-        let (rejected, error) = match self.apply.offer(ApplyWork::Read(task), 0) {
-            Ok(()) => return,
-            Err(Rejected::Full(work)) => (work, ReadError::Busy),
-            Err(Rejected::Closed(work)) => (work, reject::closed(&self.status)),
-        };
-        if let ApplyWork::Read(task) = rejected {
-            task.fail(error);
-        }
     }
 }

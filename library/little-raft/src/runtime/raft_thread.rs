@@ -27,11 +27,9 @@ impl<M: RawStateMachine> Runtime<M> {
         background.start(Job::RecordMembers);
         // Complete the pending requests first, because a worker may still be writing a large
         // snapshot.
-        self.guard(|| self.reject_inputs(node.stop_engine(node.stop_reason())));
-        self.guard(|| {
-            self.end_workers();
-            drop(background);
-        });
+        self.guard(|| node.stop_engine(node.stop_reason()));
+        self.reject_queued();
+        self.guard(|| drop(background));
     }
 
     fn run_steps(
@@ -76,7 +74,7 @@ impl<M: RawStateMachine> Runtime<M> {
         background.run_file_work(mem::take(&mut outputs.files));
         for work in outputs.apply.drain(..) {
             match work {
-                ApplyWork::Read(task) => self.serve_read(task),
+                ApplyWork::Read(_) => self.apply_work(work),
                 work => self.apply.push(work),
             }
         }

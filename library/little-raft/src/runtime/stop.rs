@@ -6,20 +6,19 @@
 //! shutdown itself are notified last.
 
 use std::any::Any;
+use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use little_raft_engine::EngineInput;
+use little_raft_engine::ApplyWork;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::pending::{self, Pending};
 use little_raft_engine::raw::RawStateMachine;
 
 use super::Runtime;
-use super::queue::Rejected;
-use super::reject::reject;
 use crate::node::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
@@ -39,13 +38,17 @@ impl<M: RawStateMachine> Runtime<M> {
         self.stopped.set(failure.map_or(Ok(()), Err));
     }
 
-    /// Rejects the requests that are waiting for an engine that has not started.
+    /// Rejects the queued requests, and joins any workers.
     pub(crate) fn reject_queued(&self) {
+        self.inbox.close();
         self.guard(|| {
-            self.inbox.close();
-            self.reject_inputs([]);
-            self.end_workers();
+            for input in self.inbox.drain() {
+                if let NodeInput::Engine(input) = input {
+                    self.status.unavailable().reject(input);
+                }
+            }
         });
+        self.guard(|| self.end_workers());
     }
 
     /// Stops the engine, without waiting for it. Only the first reason is recorded.
@@ -68,21 +71,18 @@ impl<M: RawStateMachine> Runtime<M> {
         find: impl FnOnce(&M) -> Option<String> + Send + 'static,
     ) {
         let runtime = self.clone();
-        let check = move |applier: &little_raft_engine::Applier<M>| {
-            if let Some(text) = find(applier.machine()) {
+        let check = move |applier: Result<&little_raft_engine::Applier<M>, _>| {
+            if let Some(text) = applier.ok().and_then(|it| find(it.machine())) {
                 runtime.fail_after_transfer(StopReason::CorruptState(text.into()));
             }
         };
-        self.apply
-            .push(little_raft_engine::ApplyWork::Export(Box::new(check)));
+        self.apply.push(ApplyWork::Export(Box::new(check)));
     }
 
-    /// Rejects the inputs in `waiting` and in the inbox.
-    pub(super) fn reject_inputs(&self, waiting: impl IntoIterator<Item = EngineInput<M>>) {
-        let waiting = waiting.into_iter().map(NodeInput::Engine);
-        for input in waiting.chain(self.inbox.drain()) {
-            reject(Rejected::Closed(input), &self.status);
-        }
+    /// Fails work that the apply thread will not run.
+    pub(super) fn discard(&self, works: VecDeque<ApplyWork<M>>) {
+        let cause = self.status.unavailable();
+        works.into_iter().for_each(|work| cause.discard(work));
     }
 
     /// Cancels all work, and joins the worker threads.

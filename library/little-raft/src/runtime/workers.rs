@@ -99,7 +99,10 @@ pub(super) fn apply<M: RawStateMachine>(
         _ => apply_all(runtime, &mut applier, snapshots, &mut works),
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
-        Ok(Ok(())) => return Ok(()),
+        Ok(Ok(())) => {
+            runtime.discard(works);
+            return Ok(());
+        }
         Err(StopReason::Panic(text)) => match markers.zip(applier.applying()) {
             Some((markers, entry)) => markers.record_panic(entry, &text),
             None => {

@@ -21,7 +21,7 @@ use little_raft_engine::error::{Rejected, StopReason};
 use little_raft_engine::event::{Event, Observer, Repair};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Applier, Engine, Versions};
+use little_raft_engine::{Applier, Engine, Unavailable, Versions};
 
 /// The shared status of a replica. The replica's threads write it, and the replica's handles read
 /// it.
@@ -290,12 +290,18 @@ impl SharedStatus {
         self.lock().is_running()
     }
 
+    #[cfg(feature = "internals")]
     pub(crate) fn is_repairing(&self) -> bool {
         matches!(self.lock().phase, Phase::Repairing(..))
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        matches!(self.lock().phase, Phase::Stopped(_))
+    /// Returns why a queue is closed. A stop is final, so if the replica has not stopped, the cause
+    /// was a repair, even if that has ended in the meantime.
+    pub(crate) fn unavailable(&self) -> Unavailable {
+        match self.lock().phase {
+            Phase::Stopped(_) => Unavailable::Stopped,
+            _ => Unavailable::Repairing,
+        }
     }
 
     pub(crate) fn instance(&self) -> Option<InstanceId> {

@@ -235,7 +235,7 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         let config = Config::new(opening.identity());
         opening.begin(machine, config, Default::default(), Default::default(), now)
     };
-    let mut parts = start().expect("starts");
+    let (_, mut workers) = start().expect("starts");
     let base = SnapshotMeta {
         position: Position::new(5, 1),
         membership: Membership {
@@ -248,13 +248,13 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         sessions: Sessions::default().to_bytes(),
         view: 5_u64.to_le_bytes().to_vec(),
     };
-    little_raft_engine::storage::save(&*parts.snapshots, &base, &mut snapshot).expect("saves");
-    parts
+    little_raft_engine::storage::save(&*workers.snapshots, &base, &mut snapshot).expect("saves");
+    workers
         .applier
         .run(ApplyWork::Install(base))
         .expect("installs");
-    drop(parts);
+    drop(workers);
 
-    let parts = start().expect("restarts");
-    assert_eq!(parts.applier.machine().count, 5);
+    let (_, workers) = start().expect("restarts");
+    assert_eq!(workers.applier.machine().count, 5);
 }

@@ -60,7 +60,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
     /// Stops the engine, and returns the node.
     pub(super) fn into_node(mut self, reason: StopReason) -> AnyNode<M> {
-        each!(&mut self, replica => drop(replica.node.stop_engine(reason)));
+        each!(&mut self, replica => replica.node.stop_engine(reason));
         match self {
             Self::Full(replica) => AnyNode::Full(Box::new(replica.node)),
             Self::Witness(replica) => AnyNode::Witness(Box::new(replica.node)),
