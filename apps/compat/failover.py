@@ -174,8 +174,8 @@ def write(client, started, elected):
 def run_round(group, fault, name):
     """Returns the latency of each request in seconds."""
     leader = group.leader(MEMBERS)
-    survivors = [replica for replica in MEMBERS if replica != leader]
-    clients = [group.client(survivors[number % 2], f"{name}-{number}") for number in range(CLIENTS)]
+    remaining = [replica for replica in MEMBERS if replica != leader]
+    clients = [group.client(remaining[number % 2], f"{name}-{number}") for number in range(CLIENTS)]
     started, elected = threading.Barrier(CLIENTS + 1), threading.Event()
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
         writing = [threads.submit(write, client, started, elected) for client in clients]
@@ -185,7 +185,7 @@ def run_round(group, fault, name):
             # the fault is injected.
             time.sleep(0.2)
             group.begin_fault(fault, leader)
-            group.leader(survivors)
+            group.leader(remaining)
         finally:
             elected.set()
         calls = [writer.result() for writer in writing]

@@ -96,13 +96,13 @@ impl TestCluster {
 
     /// Injects the fault, and returns the time until a surviving member reports a new leader.
     pub async fn depose(&self, leader: usize) -> Duration {
-        let survivors = self.clients_without(leader);
+        let remaining = self.clients_without(leader);
         let old = status(&self.clients[leader]).await;
         assert_eq!(old.leader, id(&old), "the leader changed without a fault");
-        let successor = id(&status(&survivors[0]).await);
+        let successor = id(&status(&remaining[0]).await);
         let started_at = Instant::now();
         let election = until("a new leader", async || {
-            for client in &survivors {
+            for client in &remaining {
                 if names_successor(&status(client).await, id(&old)) {
                     return Some(started_at.elapsed());
                 }

@@ -57,13 +57,13 @@ struct Progress {
 /// round.
 pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     let leader = three.whole().await;
-    let survivors = three.clients_without(leader);
+    let remaining = three.clients_without(leader);
     let progress = Arc::new(Progress {
         started: Barrier::new(load.clients + 1),
         is_elected: AtomicBool::new(false),
     });
     let mut writing = JoinSet::new();
-    for (number, client) in (0..load.clients).zip(survivors.iter().cycle()) {
+    for (number, client) in (0..load.clients).zip(remaining.iter().cycle()) {
         let (key, progress) = (format!("{prefix}{number}"), Arc::clone(&progress));
         writing.spawn(write(client.clone(), key, load.pause, progress));
     }
@@ -81,7 +81,7 @@ pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
         election,
         ..Round::default()
     };
-    let found = survivors[0].get_all(prefix, None).await;
+    let found = remaining[0].get_all(prefix, None).await;
     let (_, keys) = found.expect("cluster should serve reads");
     for calls in clients {
         let key = keys.iter().find(|key| key.key == calls.key);

@@ -41,8 +41,8 @@ pub struct WriteStats {
 /// Otherwise, returns immediately.
 pub fn run_replica_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [asked, id, members, dir, record_bytes, witness @ ..] = &words[..]
-        && asked == SUBCOMMAND
+    if let [command, id, members, dir, record_bytes, witness @ ..] = &words[..]
+        && command == SUBCOMMAND
     {
         let (dir, witness) = (Path::new(dir), witness.first().map(|id| number(id)));
         let record_bytes = number(record_bytes);

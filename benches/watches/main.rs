@@ -67,10 +67,10 @@ async fn main() -> ExitCode {
 /// write.
 async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
     let started_at = Instant::now();
-    let heard = Arc::new(Semaphore::new(0));
+    let received = Arc::new(Semaphore::new(0));
     let mut listening = JoinSet::new();
     for answers in open(side, watchers, |_| ("event/".into(), "event0".into())).await {
-        listening.spawn(listen(answers, writes, started_at, Arc::clone(&heard)));
+        listening.spawn(listen(answers, writes, started_at, Arc::clone(&received)));
     }
     let mut kv = side.kv().await;
     for _ in 0..writes {
@@ -81,7 +81,7 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
             ..PutRequest::default()
         };
         kv.put(put).await.expect("put should succeed");
-        let all = heard.acquire_many(watchers as u32).await;
+        let all = received.acquire_many(watchers as u32).await;
         all.expect("semaphore should be open").forget();
     }
     let mut millis: Vec<f64> = listening.join_all().await.into_iter().flatten().collect();
@@ -98,7 +98,7 @@ async fn listen(
     mut answers: Streaming<WatchResponse>,
     count: usize,
     started_at: Instant,
-    heard: Arc<Semaphore>,
+    received: Arc<Semaphore>,
 ) -> Vec<f64> {
     let mut millis = Vec::new();
     while millis.len() < count {
@@ -109,7 +109,7 @@ async fn listen(
             let sent =
                 u64::from_le_bytes(value[..].try_into().expect("value should be a timestamp"));
             millis.push((now - sent) as f64 / 1e6);
-            heard.add_permits(1);
+            received.add_permits(1);
         }
     }
     millis

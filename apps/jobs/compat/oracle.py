@@ -87,8 +87,8 @@ def main(seeds):
             try:
                 for number in range(2000):
                     client, text = chance.randrange(3), request(chance)
-                    asked = text.encode() + b"\r\n"
-                    answers = [comparable(side.ask(client, asked)) for side in [theirs, ours]]
+                    request = text.encode() + b"\r\n"
+                    answers = [comparable(side.ask(client, request)) for side in [theirs, ours]]
                     if answers[0] != answers[1]:
                         sys.exit(f"seed {seed}, request {number}: {text[:60]!r}\nbeanstalkd: {answers[0]}\nours: {answers[1]}")
             finally:

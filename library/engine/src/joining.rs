@@ -24,16 +24,16 @@ pub fn may_be_expected(rejected: &MembersError) -> bool {
 /// only take the place of a member that is not bound to a directory yet. The exception is a replica
 /// that joins from the member's own address. Such a replica is treated as the same member after the
 /// loss of its data directory, and counts toward a quorum only after the leader has re-admitted it.
-pub fn check_expected(members: &[Member], newcomer: &Member) -> Option<Result<(), String>> {
-    let id = newcomer.id;
+pub fn check_expected(members: &[Member], joiner: &Member) -> Option<Result<(), String>> {
+    let id = joiner.id;
     let member = members.iter().find(|member| member.id == id)?;
-    let is_elsewhere = canonical_address(&member.address) != canonical_address(&newcomer.address);
+    let is_elsewhere = canonical_address(&member.address) != canonical_address(&joiner.address);
     Some(if member.directory_id.is_some() && is_elsewhere {
         Err(format!(
             "id {id} belongs to a member with a different data directory; use an id that has never \
              been used, or remove that member first"
         ))
-    } else if member.witness != newcomer.witness {
+    } else if member.witness != joiner.witness {
         let kind = if member.witness {
             "witness"
         } else {

@@ -380,12 +380,12 @@ mod tests {
                 let mut channel = tls
                     .accept(&stream, &stream, deadline)
                     .expect("handshake should succeed");
-                let mut heard = [0; 6];
-                channel.read_exact(&mut heard[..3]).unwrap();
+                let mut received = [0; 6];
+                channel.read_exact(&mut received[..3]).unwrap();
                 channel.write_all(b"!").unwrap();
-                channel.read_exact(&mut heard[3..]).unwrap();
+                channel.read_exact(&mut received[3..]).unwrap();
                 drop(channel);
-                (heard, stream)
+                (received, stream)
             }
         });
         let stream = Stream::new(TcpStream::connect(address).unwrap()).unwrap();
@@ -397,8 +397,8 @@ mod tests {
         session.0.refresh_traffic_keys().unwrap();
         let sealed = session.seal(b"two");
         (&stream).write_all(&sealed).unwrap();
-        let (heard, _open) = acceptor.join().unwrap();
-        assert_eq!(&heard, b"onetwo");
+        let (received, _open) = acceptor.join().unwrap();
+        assert_eq!(&received, b"onetwo");
         assert!(stream.is_idle());
     }
 }

@@ -230,7 +230,7 @@ fn flood_from_same_address_spares_active_handshake() {
 #[test]
 fn handshake_flood_does_not_disrupt_peers() {
     let _turn = take_turn();
-    let folder = Folder::new("begun");
+    let folder = Folder::new("started");
     let authority = Authority::new(&folder.0);
     let certificates = tls(&authority.issue("one"), &authority);
     let options = Options {

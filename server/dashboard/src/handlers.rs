@@ -34,7 +34,7 @@ pub struct About {
     /// The client addresses of the servers.
     pub endpoints: Vec<String>,
     /// The maximum number of replicas.
-    pub seats: usize,
+    pub max_replicas: usize,
 }
 
 /// The mode of the dashboard.
@@ -85,7 +85,7 @@ pub fn play(recording: &Recording) -> Router {
     let about = About {
         mode: Mode::Play,
         endpoints: Vec::new(),
-        seats: 0,
+        max_replicas: 0,
     };
     let recording = serde_json::to_string(recording).expect("value should serialize to JSON");
     let recording: axum::body::Bytes = recording.into();

@@ -12,21 +12,21 @@ const AGAIN_SILENT = 10000;
  */
 export function follow(tell, lost) {
   let source = null;
-  let [heard, tried] = [Date.now(), 0];
+  let [receivedAt, tried] = [Date.now(), 0];
   const connect = () => {
     source?.close();
     tried = Date.now();
     source = new EventSource('frames');
     source.onmessage = ({ data }) => {
       tell(JSON.parse(data));
-      heard = Date.now();
+      receivedAt = Date.now();
       lost(null);
     };
   };
   const look = () => {
     const now = Date.now();
-    if (now - heard <= SILENCE_MAX) return;
-    lost(heard);
+    if (now - receivedAt <= SILENCE_MAX) return;
+    lost(receivedAt);
     // Reconnect manually, because EventSource stops reconnecting after some errors and does not
     // detect an unreachable host.
     if (now - tried > (source.readyState === EventSource.CLOSED ? AGAIN : AGAIN_SILENT)) connect();

@@ -55,7 +55,7 @@ function Live({ state, actions, words }) {
   const { live: history, selected, lost, about, answer } = state;
   const frame = selected?.frame ?? history.last;
   const act = about.mode === 'demo' && !selected ? actions.act : null;
-  const full = frame.replicas.length >= about.seats;
+  const full = frame.replicas.length >= about.max_replicas;
   const buttons = act && html`
     <div class="group-actions">
       <${Button} off=${full} onClick=${() => act({ action: 'add' })}>${words.add}<//>

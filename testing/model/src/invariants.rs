@@ -102,7 +102,7 @@ impl History {
 
     /// Records that a client requested a read.
     pub(crate) fn read(&mut self, ticket: u64, at: ReplicaId) {
-        self.reads.asked(ticket, at, self.committed.len() as u64);
+        self.reads.requested(ticket, at, self.committed.len() as u64);
     }
 
     /// Checks all invariants after a step of `replica`.

@@ -28,7 +28,7 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    pub(crate) fn asked(&mut self, ticket: u64, at: ReplicaId, committed: u64) {
+    pub(crate) fn requested(&mut self, ticket: u64, at: ReplicaId, committed: u64) {
         self.open.insert(ticket, (at, committed));
         self.newest = Some(ticket);
     }

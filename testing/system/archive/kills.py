@@ -62,14 +62,14 @@ def kill_all(scene, cluster, load):
 
 def restore_twice(scene, moment):
     (keys, _), highest = archived(scene, "--at", spelled(moment)), archived(scene)[1]
-    twins = [Cluster(scene, name, URL, moment=["--at", spelled(moment)]) for name in ["first", "second"]]
-    for twin in twins:
-        found, revision = twin.members[2].keys()
-        assert found == keys and revision > highest, f"timeline {twin.history} starts with the wrong keys or revision ({revision})"
-        twin.members[1].put("history", twin.history)
+    copies = [Cluster(scene, name, URL, moment=["--at", spelled(moment)]) for name in ["first", "second"]]
+    for copy in copies:
+        found, revision = copy.members[2].keys()
+        assert found == keys and revision > highest, f"timeline {copy.history} starts with the wrong keys or revision ({revision})"
+        copy.members[1].put("history", copy.history)
         highest = revision + 1
-    for twin in twins:
-        until("the write to be archived", lambda: archived(scene, "--from-timeline", twin.history) == twin.members[0].keys())
+    for copy in copies:
+        until("the write to be archived", lambda: archived(scene, "--from-timeline", copy.history) == copy.members[0].keys())
     print(scene.run("archive", "list", "--archive-url", URL).stdout, end="")
 
 

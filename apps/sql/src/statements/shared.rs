@@ -123,8 +123,8 @@ impl GroupMember<'_> {
     }
 
     fn finish(&mut self) -> Result<(), Exit> {
-        let goes_on = self.in_transaction || !self.stream.texts.is_empty();
-        if goes_on && !self.stream.is_closed {
+        let continues = self.in_transaction || !self.stream.texts.is_empty();
+        if continues && !self.stream.is_closed {
             self.leave(Exit::Session);
         }
         if self.exit.is_some() || self.is_writing {

@@ -57,8 +57,8 @@ impl Floor {
         for probe in &mut self.probes {
             probe.tell(&time.as_millis().to_string());
         }
-        let heard: Vec<Vec<f64>> = self.probes.iter_mut().map(Probe::hear_figures).collect();
-        let of = |figure: usize| median(heard.iter().map(|figures| figures[figure]).collect());
+        let results: Vec<Vec<f64>> = self.probes.iter_mut().map(Probe::read_figures).collect();
+        let of = |figure: usize| median(results.iter().map(|figures| figures[figure]).collect());
         Round {
             trip_us: of(0),
             flush_us: of(1),
@@ -108,7 +108,7 @@ impl Probe {
         line.trim().to_owned()
     }
 
-    fn hear_figures(&mut self) -> Vec<f64> {
+    fn read_figures(&mut self) -> Vec<f64> {
         let line = self.hear();
         line.split(' ')
             .map(|word| word.parse().expect("probe should print numbers"))
@@ -120,8 +120,8 @@ impl Probe {
 /// Otherwise, returns immediately.
 pub fn run_probe_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [asked, path] = &words[..]
-        && asked == SUBCOMMAND
+    if let [command, path] = &words[..]
+        && command == SUBCOMMAND
     {
         probe(Path::new(path)).expect("probe failed");
         std::process::exit(0);

@@ -99,7 +99,7 @@ impl World {
                 self.step(id(1), Input::Query(ticket, query));
             }
             "answer" => {
-                let query = self.machine(id(1)).asked.pop_front();
+                let query = self.machine(id(1)).queries.pop_front();
                 let query = query.expect("a query should be pending");
                 let answer = query.query.to_ascii_uppercase().into();
                 self.step(id(1), Input::Answer(query, Some(answer)));

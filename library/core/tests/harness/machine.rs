@@ -103,7 +103,7 @@ pub struct Machine {
     pub is_slow: bool,
     pub unreported: VecDeque<u64>,
     /// The queries that the state machine has not responded to yet.
-    pub asked: VecDeque<LeaderQuery>,
+    pub queries: VecDeque<LeaderQuery>,
     /// The time at which a snapshot was last sent to each follower that needs a snapshot.
     snapshots_sent: BTreeMap<ReplicaId, u64>,
     /// The commit index last shown in the transcript.
@@ -125,7 +125,7 @@ impl Machine {
             is_log_unreadable: false,
             is_slow: false,
             unreported: VecDeque::new(),
-            asked: VecDeque::new(),
+            queries: VecDeque::new(),
             snapshots_sent: BTreeMap::new(),
             shown_committed: 0,
         };
@@ -152,7 +152,7 @@ impl Machine {
         self.writes.clear();
         self.snapshots_sent.clear();
         self.unreported.clear();
-        self.asked.clear();
+        self.queries.clear();
         self.is_held = false;
     }
 

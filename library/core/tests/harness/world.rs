@@ -208,7 +208,7 @@ impl World {
             self.print_answer(format!(
                 "{id} handles query {what} from {from} once {index} is applied"
             ));
-            self.machine(id).asked.push_back(query);
+            self.machine(id).queries.push_back(query);
         }
         for (ticket, answer) in outputs.answers {
             let what = self.tickets[ticket as usize].clone();

@@ -110,15 +110,15 @@ impl TestReplica {
         for _ in 0..10 * SECOND / 100_000_000 {
             replica.now += SECOND / 10;
             replica.step(Input::Wake);
-            while let Some(asked) = replica.sent.pop() {
-                if let (Body::RequestVote(vote), ReplicaId(2)) = (&asked.body, asked.to) {
+            while let Some(request) = replica.sent.pop() {
+                if let (Body::RequestVote(vote), ReplicaId(2)) = (&request.body, request.to) {
                     let granted = RequestVoteReply {
                         number: vote.number,
                         kind: vote.kind,
                         granted: true,
                         sent: 0,
                     };
-                    replica.receive(2, asked.term, Body::RequestVoteReply(granted));
+                    replica.receive(2, request.term, Body::RequestVoteReply(granted));
                 }
             }
             if replica.raft.state() == State::Leader {
@@ -347,10 +347,10 @@ impl Any {
         Position::new(self.number(last.index), self.number(last.term))
     }
 
-    fn body(&mut self, raft: &Raft, heard: Option<&Message>) -> Body {
+    fn body(&mut self, raft: &Raft, received: Option<&Message>) -> Body {
         let last = raft.last().index;
         // Some messages are replies to real requests.
-        let number = match heard.map(|message| &message.body) {
+        let number = match received.map(|message| &message.body) {
             Some(Body::RequestVote(vote)) => vote.number,
             Some(Body::AppendEntries(append)) => append.stamp.number,
             Some(Body::InstallSnapshot(chunk)) => chunk.number,
@@ -487,8 +487,8 @@ fn no_message_causes_a_panic() {
                 }),
                 2 => replica.step(Input::Read(ticket)),
                 _ => {
-                    let heard = replica.sent.pop();
-                    let body = any.body(&replica.raft, heard.as_ref());
+                    let received = replica.sent.pop();
+                    let body = any.body(&replica.raft, received.as_ref());
                     // Raise the term slowly. Otherwise, the first message would raise it so far
                     // that all later messages would be stale.
                     let term = (replica.raft.term() + 1).saturating_sub(any.below(5) / 2);

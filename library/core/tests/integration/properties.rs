@@ -107,11 +107,11 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
     raft.step(now, Input::Wake);
     let mut messages = drain(raft, now);
     while raft.state() != State::Leader {
-        let asked = messages.iter().find_map(|message| match &message.body {
+        let request = messages.iter().find_map(|message| match &message.body {
             Body::RequestVote(vote) if message.to == ReplicaId(3) => Some((message, vote)),
             _ => None,
         });
-        let (message, vote) = asked.expect("candidate should request a vote");
+        let (message, vote) = request.expect("candidate should request a vote");
         let reply = Message {
             from: message.to,
             to: message.from,

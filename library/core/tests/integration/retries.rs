@@ -56,8 +56,8 @@ fn leader(base: u64) -> (Raft, Now) {
 }
 
 /// Replies like a follower with an empty log.
-fn answer(raft: &mut Raft, now: Now, asked: Message) {
-    let reply = match asked.body {
+fn answer(raft: &mut Raft, now: Now, request: Message) {
+    let reply = match request.body {
         Body::RequestVote(vote) => Body::RequestVoteReply(RequestVoteReply {
             number: vote.number,
             kind: vote.kind,
@@ -76,7 +76,7 @@ fn answer(raft: &mut Raft, now: Now, asked: Message) {
         }),
         _ => return,
     };
-    raft.step(now, Input::Message(message(2, asked.term, reply).into()));
+    raft.step(now, Input::Message(message(2, request.term, reply).into()));
 }
 
 #[test]

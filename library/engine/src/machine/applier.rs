@@ -57,7 +57,7 @@ pub struct Applier<M: RawStateMachine> {
     snapshot_error: Option<Arc<str>>,
     trace: Option<Box<dyn ApplyTrace>>,
     /// Pending snapshot requests, each with the index that the snapshot must cover.
-    asked: Vec<(u64, Responder<u64, ReadError>)>,
+    snapshot_requests: Vec<(u64, Responder<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
     newest: Option<SnapshotMeta>,
     /// The total size of applied entries, in bytes, at which the next snapshot is taken.
@@ -234,7 +234,7 @@ impl<M: RawStateMachine> Applier<M> {
             is_encoding: Arc::default(),
             snapshot_error: None,
             trace: None,
-            asked: Vec::new(),
+            snapshot_requests: Vec::new(),
             until_install: None,
             observer: None,
         };
@@ -309,7 +309,8 @@ impl<M: RawStateMachine> Applier<M> {
                 }
             }
             ApplyWork::Snapshot(answer) => {
-                self.asked.push((self.state.position().index, answer));
+                self.snapshot_requests
+                    .push((self.state.position().index, answer));
                 done.job = self.snapshot_if_due();
             }
             // The request is repeated for as long as it is needed.
@@ -735,7 +736,7 @@ impl<M: RawStateMachine> Applier<M> {
         let due = self.since_count >= self.config.snapshot_entries
             || self.since_bytes >= self.due_bytes
             || self.covered < self.state.last_skipped()
-            || !self.asked.is_empty();
+            || !self.snapshot_requests.is_empty();
         if self.state.is_durable() || self.saving || !due {
             return None;
         }
@@ -766,17 +767,18 @@ impl<M: RawStateMachine> Applier<M> {
     /// Answers the snapshot requests that the newest snapshot satisfies.
     fn answer_snapshot_requests(&mut self) {
         let saved = self.newest.as_ref().map_or(0, |base| base.position.index);
-        let asked = std::mem::take(&mut self.asked).into_iter();
-        let (ready, open): (Vec<_>, _) = asked.partition(|(index, _)| *index <= saved);
-        self.asked = open;
+        let snapshot_requests = std::mem::take(&mut self.snapshot_requests).into_iter();
+        let (ready, open): (Vec<_>, _) = snapshot_requests.partition(|(index, _)| *index <= saved);
+        self.snapshot_requests = open;
         ready
             .into_iter()
             .for_each(|(_, answer)| answer.send(Ok(saved)));
     }
 
     fn reject_snapshots(&mut self, cause: Arc<str>) {
-        let asked = std::mem::take(&mut self.asked).into_iter();
-        asked.for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
+        let snapshot_requests = std::mem::take(&mut self.snapshot_requests).into_iter();
+        snapshot_requests
+            .for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
         self.snapshot_error = Some(cause);
     }
 }

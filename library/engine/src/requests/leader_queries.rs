@@ -19,7 +19,7 @@ const COUNT_MAX: usize = 1 << 14;
 #[derive(Default)]
 pub struct LeaderQueries {
     /// The queries from local callers, by number.
-    asked: BTreeMap<u64, (Bytes, Responder<Bytes, ReadError>)>,
+    sent: BTreeMap<u64, (Bytes, Responder<Bytes, ReadError>)>,
     /// Their total size in bytes.
     bytes: usize,
     /// The time at which to resend the unanswered queries. A query or its response can be lost even
@@ -35,7 +35,7 @@ impl LeaderQueries {
     /// of any size is accepted.
     pub fn has_room_for(&self, query: &[u8], bytes_max: usize) -> bool {
         let is_full = self.bytes > 0 && self.bytes + query.len() > bytes_max;
-        self.asked.len() < COUNT_MAX && !is_full
+        self.sent.len() < COUNT_MAX && !is_full
     }
 
     /// Sends a caller's query to the leader.
@@ -47,31 +47,31 @@ impl LeaderQueries {
         query: Bytes,
         answer: Responder<Bytes, ReadError>,
     ) {
-        if self.asked.is_empty() {
+        if self.sent.is_empty() {
             self.repeat_at = after(now, raft.election_timeout());
         }
         raft.step(now, Input::Query(number, query.clone()));
         answer.set_timeout_error(ReadError::NoLeader);
         self.bytes += query.len();
-        self.asked.insert(number, (query, answer));
+        self.sent.insert(number, (query, answer));
     }
 
     /// Resends all pending queries.
     pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
         self.repeat_at = after(now, raft.election_timeout());
-        for (number, (query, _)) in &self.asked {
+        for (number, (query, _)) in &self.sent {
             raft.step(now, Input::Query(*number, query.clone()));
         }
     }
 
     /// Returns when to resend the queries, or `None` if there are none.
     pub fn repeat_at(&self) -> Option<u64> {
-        (!self.asked.is_empty()).then_some(self.repeat_at)
+        (!self.sent.is_empty()).then_some(self.repeat_at)
     }
 
     /// Delivers the leader's response, if the caller is still waiting.
     pub fn answered(&mut self, number: u64, text: Option<Bytes>, ended: &mut Completions) {
-        if let Some((query, answer)) = self.asked.remove(&number) {
+        if let Some((query, answer)) = self.sent.remove(&number) {
             self.bytes -= query.len();
             ended.add(move || answer.send(text.ok_or(ReadError::Panicked)));
         }
@@ -93,13 +93,13 @@ impl LeaderQueries {
 
     /// Removes the queries that have timed out.
     pub fn forget_expired(&mut self) {
-        self.asked.retain(|_, (_, answer)| !answer.is_over());
-        self.bytes = self.asked.values().map(|(query, _)| query.len()).sum();
+        self.sent.retain(|_, (_, answer)| !answer.is_over());
+        self.bytes = self.sent.values().map(|(query, _)| query.len()).sum();
     }
 
     /// Fails all queries from local callers, because the engine is stopping.
     pub fn stop(&mut self, error: &ReadError, ended: &mut Completions) {
-        for (_, answer) in std::mem::take(&mut self.asked).into_values() {
+        for (_, answer) in std::mem::take(&mut self.sent).into_values() {
             let error = error.clone();
             ended.add(move || answer.send(Err(error)));
         }
@@ -107,6 +107,6 @@ impl LeaderQueries {
 
     /// Returns the number of pending queries from local callers.
     pub fn open(&self) -> usize {
-        self.asked.len()
+        self.sent.len()
     }
 }

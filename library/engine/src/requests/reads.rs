@@ -25,7 +25,7 @@ pub struct Reads<M> {
     /// Reads that wait for a leader, in order of arrival.
     unsent: VecDeque<Box<dyn ReadTask<M>>>,
     /// Reads that wait for a read index, ordered by ticket.
-    asked: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
+    sent: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
     /// Reads that wait for their index to be applied, ordered by index.
     confirmed: VecDeque<(u64, Box<dyn ReadTask<M>>)>,
     last_ticket: u64,
@@ -36,7 +36,7 @@ impl<M: 'static> Reads<M> {
     pub fn new() -> Self {
         Self {
             unsent: VecDeque::new(),
-            asked: VecDeque::new(),
+            sent: VecDeque::new(),
             confirmed: VecDeque::new(),
             last_ticket: 0,
         }
@@ -56,7 +56,7 @@ impl<M: 'static> Reads<M> {
         }
         while let Some(task) = self.unsent.pop_front() {
             let ticket = self.request_index(now, raft);
-            self.asked.push_back((ticket, task));
+            self.sent.push_back((ticket, task));
         }
     }
 
@@ -69,8 +69,8 @@ impl<M: 'static> Reads<M> {
 
     /// Removes and returns the read with this ticket, if it is still pending.
     pub fn answered(&mut self, ticket: u64) -> Option<Box<dyn ReadTask<M>>> {
-        let at = self.asked.binary_search_by_key(&ticket, |(key, _)| *key);
-        self.asked.remove(at.ok()?).map(|(_, task)| task)
+        let at = self.sent.binary_search_by_key(&ticket, |(key, _)| *key);
+        self.sent.remove(at.ok()?).map(|(_, task)| task)
     }
 
     /// Adds a read that is served once `index` is applied, regardless of leader changes.
@@ -101,25 +101,25 @@ impl<M: 'static> Reads<M> {
     /// Removes the reads that have timed out.
     pub fn forget_expired(&mut self) {
         self.unsent.retain(|task| !task.wait().is_over());
-        self.asked.retain(|(_, task)| !task.wait().is_over());
+        self.sent.retain(|(_, task)| !task.wait().is_over());
         self.confirmed.retain(|(_, task)| !task.wait().is_over());
     }
 
     /// Sets the timeout error of the reads that no leader has confirmed yet.
     pub fn explain_no_leader(&self, error: &ReadError) {
-        for task in self.asked.iter().map(|(_, task)| task).chain(&self.unsent) {
+        for task in self.sent.iter().map(|(_, task)| task).chain(&self.unsent) {
             task.wait().set_timeout_error(error.clone());
         }
     }
 
     /// Returns the number of pending reads.
     pub fn open(&self) -> usize {
-        self.unsent.len() + self.asked.len() + self.confirmed.len()
+        self.unsent.len() + self.sent.len() + self.confirmed.len()
     }
 
     /// Fails all reads, because the replica is stopping.
     pub fn stop(&mut self, error: &ReadError, ended: &mut Completions) {
-        let numbered = self.asked.drain(..).chain(self.confirmed.drain(..));
+        let numbered = self.sent.drain(..).chain(self.confirmed.drain(..));
         for task in numbered.map(|(_, task)| task).chain(self.unsent.drain(..)) {
             let error = error.clone();
             ended.add(move || task.fail(error));

@@ -197,11 +197,11 @@ fn new_leader_continues_the_cluster_time() {
         wall: 101 * HOUR + monotonic - START.monotonic,
     };
     let mut engine = engine(Duration::from_secs(60));
-    let mut heard = heartbeat();
-    if let Body::AppendEntries(append) = &mut heard.body {
+    let mut received = heartbeat();
+    if let Body::AppendEntries(append) = &mut received.body {
         append.time = 100 * HOUR;
     }
-    engine.step(at(START.monotonic), EngineInput::message(heard.into()));
+    engine.step(at(START.monotonic), EngineInput::message(received.into()));
 
     let now = at(engine.deadline().unwrap());
     lead(&mut engine, now);
@@ -238,8 +238,8 @@ fn read_is_served_after_a_slow_read_index() {
     engine.step(START, EngineInput::message(heartbeat().into()));
     let (task, pending) = read();
     engine.step(START, EngineInput::Read(task));
-    let asked = engine.take_outputs(START).messages;
-    let number = asked.iter().find_map(|message| match message.body {
+    let sent = engine.take_outputs(START).messages;
+    let number = sent.iter().find_map(|message| match message.body {
         Body::ReadIndex(number) => Some(number),
         _ => None,
     });

@@ -96,14 +96,14 @@ impl WalStorage {
 
 impl Storage for WalStorage {
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let whose = little_raft_wal::Bootstrap {
+        let expected = little_raft_wal::Bootstrap {
             cluster: bootstrap.cluster,
             replica: bootstrap.replica,
             initial_members: bootstrap.initial_members.clone(),
             directory_id: bootstrap.directory_id,
         };
-        let (wal, recovered) =
-            Wal::open(self.disk.clone(), &self.dir, self.options, &whose).map_err(open_failed)?;
+        let (wal, recovered) = Wal::open(self.disk.clone(), &self.dir, self.options, &expected)
+            .map_err(open_failed)?;
         if let Some(torn) = &recovered.torn {
             tracing::warn!("{torn}");
         }

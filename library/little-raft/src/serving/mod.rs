@@ -95,8 +95,10 @@ fn serve<M: RawStateMachine>(
             })
         }
         Request::Query(query) => {
-            let asked = replica()?.query_leader(query);
-            let answer = asked.wait_timeout(time).unwrap_or(Err(ReadError::NoLeader));
+            let pending = replica()?.query_leader(query);
+            let answer = pending
+                .wait_timeout(time)
+                .unwrap_or(Err(ReadError::NoLeader));
             answer.map_err(Failure::from)
         }
         Request::Members => members(replica, time)?.map(|members| members.to_bytes()),

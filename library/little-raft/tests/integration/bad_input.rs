@@ -242,7 +242,7 @@ fn without_certificate() -> String {
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
     let client = Client::<Journal>::new([members[0].1.as_str()]);
-    let asked = outcome(
+    let result = outcome(
         client
             .timeout(Duration::from_millis(300))
             .propose("x".into()),
@@ -250,5 +250,5 @@ fn without_certificate() -> String {
     let commands = outcome(replica.read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
     stop([replica]);
-    asked.expect_err("the attempt should fail").to_string()
+    result.expect_err("the attempt should fail").to_string()
 }

@@ -225,10 +225,10 @@ fn client_without_quorum_fails_as_unavailable() {
     let client = client.timeout(soon);
     let lost = outcome(client.propose("y".into()));
     assert!(matches!(lost, Err(ClientError::Unavailable(_))), "{lost:?}");
-    let asked = outcome(client.query_leader("who leads"));
+    let result = outcome(client.query_leader("who leads"));
     assert!(
-        matches!(asked, Err(ClientError::Unavailable(_))),
-        "{asked:?}"
+        matches!(result, Err(ClientError::Unavailable(_))),
+        "{result:?}"
     );
 }
 

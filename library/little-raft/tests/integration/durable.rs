@@ -273,7 +273,7 @@ fn invalid_settings_are_rejected_before_creating_directory() {
         Replica::builder(1).members(members).data_dir(&place)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
-    let hasty = Timing {
+    let impatient = Timing {
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(60),
     };
@@ -309,7 +309,7 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             "replica 3 is not among the members",
         ),
         (
-            of(&two).timing(hasty),
+            of(&two).timing(impatient),
             "heartbeat 50ms with election timeout 60ms",
         ),
     ] {

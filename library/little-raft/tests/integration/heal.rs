@@ -422,10 +422,10 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     for id in [1, 2] {
         fs::remove_dir_all(cluster.data(id)).expect("delete should succeed");
         fs::remove_file(cluster.dir.0.join(format!("{id}.member"))).expect("delete should succeed");
-        let hasty = cluster
+        let impatient = cluster
             .builder(id)
             .adjust(|config| config.bootstrap_wait = Duration::ZERO);
-        let started = hasty
+        let started = impatient
             .members(cluster.members.clone())
             .start(Journal::default)
             .and_then(await_start);

@@ -40,8 +40,8 @@ fn bootstrap(id: u64, initial_members: &Members, hosts: &Hosts) -> Replica<Journ
 }
 
 fn join(id: u64, address: &str, at: &str, hosts: &Hosts) -> Result<Replica<Journal>, StartError> {
-    let newcomer = builder(id, hosts).join([at]).address(address);
-    newcomer.start(Journal::default).and_then(await_start)
+    let joiner = builder(id, hosts).join([at]).address(address);
+    joiner.start(Journal::default).and_then(await_start)
 }
 
 fn address_of(id: u64, by: &Replica<Journal>) -> Option<String> {
@@ -83,10 +83,10 @@ fn replica_joins_through_any_member() {
         let follower = initial_members
             .iter()
             .find(|(id, _)| ReplicaId(*id) != leader);
-        let (_, asked) = follower.expect("a follower should exist");
-        let newcomer = join(4, &fourth, asked, hosts).expect("replica should join");
+        let (_, contact) = follower.expect("a follower should exist");
+        let joiner = join(4, &fourth, contact, hosts).expect("replica should join");
         until("the new replica is a voter", || {
-            let status = newcomer.status();
+            let status = joiner.status();
             let votes = status
                 .members
                 .iter()
@@ -95,9 +95,9 @@ fn replica_joins_through_any_member() {
                 == 4;
             votes.then_some(())
         });
-        outcome(newcomer.propose("y".into())).expect("proposal should succeed");
+        outcome(joiner.propose("y".into())).expect("proposal should succeed");
         // Later starts send no join request.
-        stop([newcomer]);
+        stop([joiner]);
         let again = join(4, &fourth, "127.0.0.1:1", hosts).expect("replica should restart");
         let commands = outcome(again.read(|journal| journal.commands.clone()));
         assert_eq!(commands.expect("read should succeed"), ["x", "y"]);
@@ -127,10 +127,10 @@ fn previously_added_member_can_join() {
         let version = version_when_bound(&first);
         let added = MemberChange::new().add_learner(2, &second).once_committed();
         outcome(first.change_members(added)).expect("replica should be added");
-        let newcomer = join(2, &second, &initial_members[0].1, hosts).expect("replica should join");
+        let joiner = join(2, &second, &initial_members[0].1, hosts).expect("replica should join");
         // The version has increased by two, because one change added the replica and a second change
         // recorded its data directory.
-        assert_eq!(version_when_bound(&newcomer), version + 2);
+        assert_eq!(version_when_bound(&joiner), version + 2);
     });
 }
 

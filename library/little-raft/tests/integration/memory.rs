@@ -65,8 +65,8 @@ fn leadership_transfer_is_visible_in_status() {
     let first = next().expect("replica should be running");
     assert_eq!(first.id.0, leader);
     let to = cluster.follower();
-    let asked = cluster.at(leader).transfer_leadership(Some(to.into()));
-    assert_eq!(outcome(asked), Ok(to.into()));
+    let result = cluster.at(leader).transfer_leadership(Some(to.into()));
+    assert_eq!(outcome(result), Ok(to.into()));
     let seen = loop {
         let status = next().expect("replica should be running");
         if status.leader == Some(to.into()) {

@@ -516,18 +516,18 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     let parked = replica.propose("waits for a leader".into());
     // The replica sends a pre-vote request to replica 2. The test sends that request back as if it
     // came from replica 2, which forces the replica to respond.
-    let mut asked = messages
+    let mut request = messages
         .recv_timeout(crate::common::TIMEOUT)
         .expect("replica should campaign");
-    (asked.from, asked.to) = (ReplicaId(2), ReplicaId(1));
-    (asked.from_directory_id, asked.to_directory_id) = (2, None);
+    (request.from, request.to) = (ReplicaId(2), ReplicaId(1));
+    (request.from_directory_id, request.to_directory_id) = (2, None);
     armed.store(true, Ordering::SeqCst);
     let inbox = inbox
         .lock()
         .expect("lock should not be poisoned")
         .take()
         .expect("transport should be started");
-    inbox.deliver(asked);
+    inbox.deliver(request);
     let reason = until("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
     assert_eq!(outcome(parked), Err(ProposeError::Stopped));

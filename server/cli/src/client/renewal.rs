@@ -37,18 +37,18 @@ impl Renewal {
         }
     }
 
-    /// Creates the renewal schedule for a lease that was requested at time `asked` and granted with
+    /// Creates the renewal schedule for a lease that was requested at time `requested_at` and granted with
     /// a TTL of `ttl` seconds.
-    pub fn granted(endpoints: &Endpoints, id: i64, asked: Instant, ttl: i64) -> Self {
+    pub fn granted(endpoints: &Endpoints, id: i64, requested_at: Instant, ttl: i64) -> Self {
         let mut renewal = Self::new(endpoints, id);
-        renewal.plan(asked, ttl);
+        renewal.plan(requested_at, ttl);
         renewal
     }
 
-    fn plan(&mut self, asked: Instant, ttl: i64) {
+    fn plan(&mut self, requested_at: Instant, ttl: i64) {
         let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
-        self.due = asked + ttl / 3;
-        self.ends = asked + ttl;
+        self.due = requested_at + ttl / 3;
+        self.ends = requested_at + ttl;
         // Leave enough time to try another endpoint if one is unresponsive.
         self.endpoints = self.endpoints.with_timeout_cap(ttl / 6);
     }
@@ -61,10 +61,10 @@ impl Renewal {
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
         sleep_until(self.due).await;
         loop {
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             match self.renew().await {
                 Ok(answer) => {
-                    self.plan(asked, answer.ttl);
+                    self.plan(requested_at, answer.ttl);
                     return Ok(answer);
                 }
                 Err(error) if error.is_transient() && Instant::now() + PAUSE < self.ends => {

@@ -53,10 +53,10 @@ pub enum Interruption {
 impl Session {
     pub async fn begin(endpoints: &Endpoints, ttl: i64) -> Result<Self, ClientError> {
         let signals = Signals::catch()?;
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let request = LeaseGrantRequest { ttl, id: 0 };
         let lease = send_request!(endpoints, Kind::Write, LeaseClient.lease_grant(request))?;
-        let renewal = Renewal::granted(endpoints, lease.id, asked, lease.ttl);
+        let renewal = Renewal::granted(endpoints, lease.id, requested_at, lease.ttl);
         Ok(Self {
             endpoints: endpoints.clone(),
             lease: lease.id,

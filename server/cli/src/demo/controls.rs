@@ -97,7 +97,7 @@ impl DemoState {
 
     /// Starts a new replica that joins the cluster.
     pub async fn add(&self) -> ActionResult {
-        let Some((asked, members)) = self.first_responding(None).await else {
+        let Some((contact, members)) = self.first_responding(None).await else {
             return no_response();
         };
         let mut replicas = self.replicas();
@@ -117,7 +117,7 @@ impl DemoState {
             );
         };
         let number = slot + 1;
-        let started = replicas.prepare_join(slot, asked);
+        let started = replicas.prepare_join(slot, contact);
         match started.and_then(|()| replicas.start(slot)) {
             Ok(()) => localized(
                 format!(
@@ -135,10 +135,10 @@ impl DemoState {
 
     /// Removes a replica from the cluster and starts a replacement.
     pub async fn replace(&self, which: usize) -> ActionResult {
-        let Some((asked, _)) = self.first_responding(Some(which)).await else {
+        let Some((contact, _)) = self.first_responding(Some(which)).await else {
             return no_response();
         };
-        let client = &self.clients[asked];
+        let client = &self.clients[contact];
         let peer = self.replicas().peer_address(which);
         let removed = async {
             match client.member_at(&peer).await? {
@@ -162,9 +162,9 @@ impl DemoState {
     /// that responds, together with its member list.
     async fn first_responding(&self, other_than: Option<usize>) -> Option<(usize, Vec<Member>)> {
         for which in self.reachable() {
-            let asked = self.clients[which].members_within(TIMEOUT);
+            let contact = self.clients[which].members_within(TIMEOUT);
             if Some(which) != other_than
-                && let Ok(members) = asked.await
+                && let Ok(members) = contact.await
             {
                 return Some((which, members));
             }

@@ -139,20 +139,20 @@ impl Tour {
 
     /// Starts a replica that joins through `member`, and waits until it is a voter.
     async fn join(&self, which: usize, member: usize) -> StepResult {
-        let asked = &self.stage.clients[member];
+        let contact = &self.stage.clients[member];
         let wiped = self.stage.replicas().prepare_join(which, member);
         wiped.map_err(emptying)?;
         let peer = self.stage.replicas().peer_address(which);
         self.start(which)?;
         self.until("the new replica to become a voter", async || {
-            let member = asked.member_at(&peer).await.ok()??;
+            let member = contact.member_at(&peer).await.ok()??;
             (!member.is_learner && !member.name.is_empty()).then_some(())
         })
         .await
     }
 
-    async fn remove(&self, which: usize, asked: usize) -> StepResult {
-        let client = &self.stage.clients[asked];
+    async fn remove(&self, which: usize, contact: usize) -> StepResult {
+        let client = &self.stage.clients[contact];
         let peer = self.stage.replicas().peer_address(which);
         self.until("a member to be removed", async || {
             match client.member_at(&peer).await.ok()? {

@@ -72,13 +72,13 @@ impl DemoState {
 
     /// Queries the status of all replicas concurrently. Replicas that do not respond yield `None`.
     pub async fn statuses(&self) -> [Option<StatusResponse>; SLOTS] {
-        let asked = self.clients.iter().cloned();
-        let asked: Vec<_> = asked
+        let queries = self.clients.iter().cloned();
+        let queries: Vec<_> = queries
             .map(|client| tokio::spawn(async move { client.status(STATUS_TIMEOUT).await.ok() }))
             .collect();
         let mut statuses = [const { None }; SLOTS];
-        for (status, asked) in statuses.iter_mut().zip(asked) {
-            *status = asked.await.ok().flatten();
+        for (status, queries) in statuses.iter_mut().zip(queries) {
+            *status = queries.await.ok().flatten();
         }
         statuses
     }

@@ -80,21 +80,21 @@ impl Members {
 async fn follow(mut endpoints: Vec<String>, connect: Connect, sender: Sender<Update>) {
     let mut listening = JoinSet::new();
     let mut known = BTreeMap::<u64, (Vec<String>, AbortHandle)>::new();
-    let mut asked = None;
+    let mut contact = None;
     loop {
         // A stale member list is acceptable for the first request. Later requests use a
         // linearizable read, because a member without a leader could otherwise replace the list
         // with an outdated one.
         let must_be_new = !known.is_empty();
-        if asked.is_none() {
-            asked = connect_first(&endpoints, &connect).await.ok();
+        if contact.is_none() {
+            contact = connect_first(&endpoints, &connect).await.ok();
         }
-        let members = match &asked {
-            Some(asked) => list(asked, must_be_new).await.ok(),
+        let members = match &contact {
+            Some(contact) => list(contact, must_be_new).await.ok(),
             None => None,
         };
         let Some(members) = members else {
-            asked = None;
+            contact = None;
             endpoints.rotate_left(1);
             tokio::time::sleep(PAUSE).await;
             continue;

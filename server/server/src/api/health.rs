@@ -154,17 +154,17 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
         .route("/readyz", get(ready))
 }
 
-/// Returns whether the query contains the pair `asked`.
-fn has_query_pair(uri: &Uri, asked: &str) -> bool {
+/// Returns whether the query contains the pair `expected`.
+fn has_query_pair(uri: &Uri, expected: &str) -> bool {
     let query = uri.query().unwrap_or_default();
-    query.split('&').any(|part| part == asked)
+    query.split('&').any(|part| part == expected)
 }
 
-/// Returns whether the query contains the parameter `asked`. As in etcd, its value is ignored.
-fn has_parameter(uri: &Uri, asked: &str) -> bool {
+/// Returns whether the query contains the parameter `expected`. As in etcd, its value is ignored.
+fn has_parameter(uri: &Uri, expected: &str) -> bool {
     let query = uri.query().unwrap_or_default();
     let mut names = query.split('&').map(|part| part.split('=').next());
-    names.any(|name| name == Some(asked))
+    names.any(|name| name == Some(expected))
 }
 
 async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {

@@ -67,8 +67,9 @@ fn metrics_page<S: Send + Sync + 'static>(
 /// Adds a witness's monitoring endpoints and JSON gateway. Requests for data fail with an error
 /// that directs the client to another member.
 pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
-    let asked = Arc::clone(&witness);
-    let grpc = router.fallback(|| async move { asked.no_data().into_http::<axum::body::Body>() });
+    let for_grpc = Arc::clone(&witness);
+    let grpc =
+        router.fallback(|| async move { for_grpc.no_data().into_http::<axum::body::Body>() });
     let grpc = Handler::from_service(grpc.with_state::<()>(()));
     let metrics = metrics_page(|witness: &Witness| (&witness.metrics, witness.status()));
     let vars = |State(witness): State<Arc<Witness>>| async move {

@@ -244,8 +244,8 @@ mod tests {
         let client = client.expect("client should be accepted");
         let handler = Handler::from_service(axum::Router::new());
         let served = tokio::spawn(serve_client(client, handler, None, <_>::default()));
-        let heard = theirs.read_exact(&mut vec![0; response_bytes]).await;
-        heard.expect("server should respond");
+        let received = theirs.read_exact(&mut vec![0; response_bytes]).await;
+        received.expect("server should respond");
         pause();
         timeout(2 * FIRST_REQUEST_TIMEOUT, served).await.is_ok()
     }

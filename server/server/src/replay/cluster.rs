@@ -210,9 +210,9 @@ impl ReplayedCluster {
         self.replicas.iter().any(|replica| {
             let raft = replica.playback.raft();
             let is_it = raft.is_some_and(|raft| raft.config().id == id);
-            let goes_on =
+            let continues =
                 replica.last.wall > time + IDLE_FRAME_INTERVAL || replica.is_dead_at(self.time);
-            is_it && replica.first <= time && goes_on
+            is_it && replica.first <= time && continues
         })
     }
 }

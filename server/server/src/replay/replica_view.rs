@@ -70,10 +70,10 @@ fn log(raft: &Raft) -> Log {
 }
 
 fn timer(raft: &Raft, now: Now) -> Option<Timer> {
-    let (heard, due) = (raft.last_contact(), raft.election_at()?);
+    let (last_contact, due) = (raft.last_contact(), raft.election_at()?);
     Some(Timer {
-        elapsed: millis(now.monotonic.saturating_sub(heard)),
-        timeout: millis(due.saturating_sub(heard)),
+        elapsed: millis(now.monotonic.saturating_sub(last_contact)),
+        timeout: millis(due.saturating_sub(last_contact)),
     })
 }
 

@@ -45,7 +45,7 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
     let about = About {
         mode: Mode::Watch,
         endpoints: config.client_urls.clone(),
-        seats: 0,
+        max_replicas: 0,
     };
     let seen = DashboardState {
         api: Arc::clone(api),

@@ -141,16 +141,16 @@ impl Store {
     pub(super) fn lease_times(&self, query: &LeaderQuery) -> Bytes {
         // The library has already confirmed this replica's leadership in the query's term. A
         // malformed query gets an empty response.
-        let asked = LeaseQuery::decode(query.query.clone()).unwrap_or_default();
+        let request = LeaseQuery::decode(query.query.clone()).unwrap_or_default();
         let mut state = self.shared().write();
         let leases = &mut state.leases;
         leases.lead(query.term, query.time);
-        let times = asked.ids.iter().map(|id| {
+        let times = request.ids.iter().map(|id| {
             let Some(lease) = leases.all().get(id).copied() else {
                 return LeaseTime::default();
             };
             let time = leases.ends.time(&lease, query.time);
-            if asked.keeps_alive && !time.is_ending {
+            if request.keeps_alive && !time.is_ending {
                 leases.ends.begin(&lease, query.time);
             }
             time

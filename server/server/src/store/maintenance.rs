@@ -171,13 +171,13 @@ impl Drop for Maintenance {
 }
 
 fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
-    let (mut goes_on, mut is_more) = (true, false);
-    while goes_on {
+    let (mut continues, mut is_more) = (true, false);
+    while continues {
         if !is_more {
             shared.disk.space().maintain_reserve();
         }
         match signal.wait(is_more) {
-            Some(more) => goes_on = more,
+            Some(more) => continues = more,
             None if shrinking.is_due(shared) => {}
             None => continue,
         }
@@ -192,7 +192,7 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
         match done {
             Ok(more) => is_more = more || shrinking.step(shared),
             // The error has been recorded in `Health`, which stops the replica.
-            Err(_) => goes_on = false,
+            Err(_) => continues = false,
         }
         signal.round_done();
         shared.rounds.send_replace(false);

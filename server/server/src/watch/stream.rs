@@ -44,7 +44,7 @@ pub struct Stream {
     mailbox: Arc<Mailbox>,
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
-    asked: Option<PendingProgress>,
+    pending_progress: Option<PendingProgress>,
     progress: Interval,
     header: MakeHeader,
     ending: Ending,
@@ -103,7 +103,7 @@ impl Stream {
             hub,
             watches: BTreeMap::new(),
             next_id: 0,
-            asked: None,
+            pending_progress: None,
             progress: interval_at(Instant::now() + interval, interval),
             header,
             ending,
@@ -127,13 +127,15 @@ impl Stream {
             if let Some(answer) = self.answers.pop_front() {
                 return Some(Ok(answer));
             }
-            if self.has_all_requests && self.watches.is_empty() && self.asked.is_none() {
+            if self.has_all_requests && self.watches.is_empty() && self.pending_progress.is_none() {
                 return None;
             }
             self.memory = None;
             // A pending progress request may be waiting only for the hub to reach its revision. No
             // other branch of the `select!` would wake up in that case.
-            let asked = self.asked.map_or(0, |asked| asked.first);
+            let pending_progress = self
+                .pending_progress
+                .map_or(0, |pending_progress| pending_progress.first);
             let done = tokio::select! {
                 status = &mut self.ending => Err(status),
                 request = self.requests.message(), if !self.has_all_requests => {
@@ -144,7 +146,7 @@ impl Stream {
                     self.report_idle();
                     Ok(())
                 }
-                () = self.hub.reach(asked), if self.hub.seen() < asked => Ok(()),
+                () = self.hub.reach(pending_progress), if self.hub.seen() < pending_progress => Ok(()),
             };
             if let Err(status) = done {
                 return Some(Err(status));
@@ -160,8 +162,10 @@ impl Stream {
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
                 let (last, _) = self.hub.revisions();
-                let first = self.asked.map_or(last, |asked| asked.first);
-                self.asked = Some(PendingProgress { first, last });
+                let first = self
+                    .pending_progress
+                    .map_or(last, |pending_progress| pending_progress.first);
+                self.pending_progress = Some(PendingProgress { first, last });
             }
             None => {}
         }
@@ -307,7 +311,7 @@ impl Stream {
     /// response, because the client would otherwise assume that this watch has also reached the
     /// reported revision.
     fn answer_progress(&mut self) {
-        let Some(asked) = self.asked else {
+        let Some(pending_progress) = self.pending_progress else {
             return;
         };
         // Read `seen` first, because later revisions may already be in the mailbox.
@@ -315,10 +319,10 @@ impl Stream {
         let first_due = self.mailbox.first().unwrap_or(i64::MAX);
         let complete = seen.min(first_due - 1);
         let has_begun = |watch: &Watch| watch.start <= complete + 1;
-        if complete >= asked.first && self.watches.values().all(has_begun) {
-            self.asked = (complete < asked.last).then_some(PendingProgress {
-                first: asked.last,
-                ..asked
+        if complete >= pending_progress.first && self.watches.values().all(has_begun) {
+            self.pending_progress = (complete < pending_progress.last).then_some(PendingProgress {
+                first: pending_progress.last,
+                ..pending_progress
             });
             self.answers.push_back(WatchResponse {
                 watch_id: NO_WATCH,

@@ -223,7 +223,7 @@ impl Cluster {
     pub async fn replace(&mut self, place: usize, by_witness: bool) -> Result<(), String> {
         let old = self.members[place].id;
         self.members[place].expect_exit();
-        let gone = self.asked(place, |client| async move {
+        let gone = self.with_client(place, |client| async move {
             client.remove_member(old).await.map(drop)
         });
         gone.await?;
@@ -232,7 +232,7 @@ impl Cluster {
         let address = address(self.named, client, &mut self.network);
         self.named += 1;
         let peer = address.peer();
-        let added = self.asked(place, |client| {
+        let added = self.with_client(place, |client| {
             let (name, peer) = (address.name.clone(), peer.clone());
             async move {
                 if by_witness {
@@ -243,7 +243,7 @@ impl Cluster {
             }
         });
         added.await?;
-        let listed = self.asked(place, |client| {
+        let listed = self.with_client(place, |client| {
             let peer = peer.clone();
             async move { client.member_at(&peer).await }
         });
@@ -287,7 +287,7 @@ impl Cluster {
 
     /// Sends a request to each server in turn until the request succeeds, skipping the server in
     /// slot `place`.
-    async fn asked<T, Reply>(
+    async fn with_client<T, Reply>(
         &self,
         place: usize,
         send_request: impl Fn(Client) -> Reply,

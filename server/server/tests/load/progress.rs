@@ -57,7 +57,7 @@ struct ProgressRequest {
 
 /// Requests progress periodically and returns the maximum response time.
 async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Duration {
-    let (mut asked, mut told) = (VecDeque::<ProgressRequest>::new(), 0);
+    let (mut requests, mut notified) = (VecDeque::<ProgressRequest>::new(), 0);
     let (mut answers, mut longest) = (0, Duration::ZERO);
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -68,7 +68,7 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
                 let (newest, _) = client.get_all("none", None).await.expect("read should succeed");
                 watches.request_progress().await;
                 let started_at = Instant::now();
-                asked.push_back(ProgressRequest { started_at, newest });
+                requests.push_back(ProgressRequest { started_at, newest });
                 // If the read took longer than the interval, the next tick would already be due,
                 // and the loop would have almost no time left to receive events.
                 ticks.reset();
@@ -79,20 +79,20 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
         let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
             assert!(
-                first > told,
-                "revision {first} arrived after progress {told}"
+                first > notified,
+                "revision {first} arrived after progress {notified}"
             );
         } else {
-            told = revision(&answer);
+            notified = revision(&answer);
             answers += 1;
         }
-        while let Some(request) = asked.front() {
+        while let Some(request) = requests.front() {
             longest = longest.max(request.started_at.elapsed());
             assert!(longest < TIMEOUT, "no progress notification arrived");
-            if request.newest > told {
+            if request.newest > notified {
                 break;
             }
-            asked.pop_front();
+            requests.pop_front();
         }
     }
     longest

@@ -25,7 +25,7 @@ fn rolling_replacement_of_five_members_under_load() {
         three.more(&writer, 100).await;
         let mut members = vec![0, 1, 2];
         for new in 3..10 {
-            let joins = three.newcomer(new, &members);
+            let joins = three.new_member(new, &members);
             three
                 .request_change(joins, members[0])
                 .await
@@ -77,7 +77,7 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
             // Each new replica has its own address, and therefore an ID that has never been used.
             let guest = COUNT + cycle / 4;
             let (change, times) = match cycle % 4 {
-                0 => (three.newcomer(guest, &[0, 1, 2]), JOINING),
+                0 => (three.new_member(guest, &[0, 1, 2]), JOINING),
                 2 => (three.leaver(guest).await, 1),
                 _ => (Change::MoveLeader(three.id(follower).await), 1),
             };

@@ -43,7 +43,7 @@ fn unanswered_membership_change_has_unknown_outcome() {
             .local_addr()
             .expect("listener should have an address")
             .to_string();
-        let asked = std::thread::spawn(move || {
+        let request = std::thread::spawn(move || {
             let (mut client, _) = server.accept().expect("client should connect");
             client
                 .read_exact(&mut [0; 100])
@@ -53,7 +53,7 @@ fn unanswered_membership_change_has_unknown_outcome() {
         let asks = ["--endpoints", &address, "--command-timeout=1s"];
         let add = ["member", "add", "x", "--peer-urls=http://h:1"];
         let logged = text(&ctl(&[&asks[..], &add].concat()).stderr);
-        drop(asked.join().expect("server thread should not panic"));
+        drop(request.join().expect("server thread should not panic"));
         for doubt in ["the outcome is unknown", "check with `member list`"] {
             assert!(logged.contains(doubt), "{logged}");
         }
@@ -67,9 +67,9 @@ fn only_timed_out_writes_have_unknown_outcome() {
         .local_addr()
         .expect("listener should have an address")
         .to_string();
-    let asked = ["--endpoints", &address, "--command-timeout=200ms"];
-    let get = ctl(&[&asked[..], &["get", "key"]].concat());
-    let put = ctl(&[&asked[..], &["put", "key", "x"]].concat());
+    let request = ["--endpoints", &address, "--command-timeout=200ms"];
+    let get = ctl(&[&request[..], &["get", "key"]].concat());
+    let put = ctl(&[&request[..], &["put", "key", "x"]].concat());
     let (get, put) = (text(&get.stderr), text(&put.stderr));
     assert!(get.contains("request timed out"), "{get}");
     assert!(!get.contains("the outcome is unknown"), "{get}");

@@ -27,11 +27,11 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
     let mut page = String::new();
     until("the metrics", || {
         page.clear();
-        let asked = TcpStream::connect(address).and_then(|mut stream| {
+        let result = TcpStream::connect(address).and_then(|mut stream| {
             stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
             stream.read_to_string(&mut page)
         });
-        asked.is_ok() && page.contains("etcd_server_id")
+        result.is_ok() && page.contains("etcd_server_id")
     });
     let mut ends = BTreeMap::<String, Vec<i64>>::new();
     for series in page.lines().filter(|line| line.starts_with(METRIC)) {

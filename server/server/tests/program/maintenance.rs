@@ -186,14 +186,14 @@ fn kill_during_defrag_loses_nothing() {
     let hash = || soon(&url, &["endpoint", "hashkv"]);
     let before = hash();
     for pause in [1, 5, 20, 40, 80, 160] {
-        let asked = std::thread::spawn({
+        let pending = std::thread::spawn({
             let url = url.clone();
             move || ctl(&["--endpoints", &url, "defrag"])
         });
         // Kill the server at a different point during defragmentation each time.
         std::thread::sleep(Duration::from_millis(pause));
         server.kill();
-        drop(asked.join().expect("task should not panic"));
+        drop(pending.join().expect("task should not panic"));
         server.restart();
         assert_eq!(hash(), before);
     }

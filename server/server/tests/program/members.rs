@@ -518,8 +518,8 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         &[env!("CARGO_BIN_EXE_little-raft"), "serve", "--name=two"],
         &["--exit-with-stdin", "--initial-cluster-state=existing"],
     ];
-    let mut newcomer = Server::start_member("strace".as_ref(), &args.concat(), &peer, &cluster);
-    let logged = || newcomer.logged();
+    let mut joiner = Server::start_member("strace".as_ref(), &args.concat(), &peer, &cluster);
+    let logged = || joiner.logged();
     until("the log message", || {
         logged().contains("waiting for a snapshot from the leader")
     });
@@ -534,7 +534,7 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         !since.contains("waiting for the leader to contact this member"),
         "{all}"
     );
-    newcomer.wait();
+    joiner.wait();
 }
 
 #[test]

@@ -71,14 +71,14 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
             .expect("notification should arrive in time");
         ctl::text(&logged[..length]).trim().to_owned()
     };
-    let goes_on = "EXTEND_TIMEOUT_USEC=60000000";
+    let extension = "EXTEND_TIMEOUT_USEC=60000000";
     let hears = |expected: &str| {
-        let news = std::iter::repeat_with(next).find(|logged| logged != goes_on);
-        assert_eq!(news.as_deref(), Some(expected));
+        let notification = std::iter::repeat_with(next).find(|logged| logged != extension);
+        assert_eq!(notification.as_deref(), Some(expected));
     };
     let socket = format!("NOTIFY_SOCKET={}", path.display());
     let server = Server::ours_in(&[&socket], &[]);
-    assert_eq!(next(), goes_on);
+    assert_eq!(next(), extension);
     hears("READY=1");
     let address = server.address();
     TcpStream::connect(address).expect("server should accept connections");

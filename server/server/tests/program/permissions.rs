@@ -126,8 +126,8 @@ impl Call {
     ) -> Result<Option<Bytes>, Status> {
         // Keep the request stream open only for these two methods. The other methods do not respond
         // until the request stream ends.
-        let goes_on = ["Watch.Watch", "Lease.LeaseKeepAlive"].contains(&&*self.name());
-        let rest = pending().take(if goes_on { usize::MAX } else { 0 });
+        let continues = ["Watch.Watch", "Lease.LeaseKeepAlive"].contains(&&*self.name());
+        let rest = pending().take(if continues { usize::MAX } else { 0 });
         let mut request = Request::new(iter([self.request.clone()]).chain(rest));
         if let Some(token) = token {
             let key = if token.starts_with("Bearer ") {

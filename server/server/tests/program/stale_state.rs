@@ -62,15 +62,15 @@ async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
 async fn query_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     three[..2].iter().for_each(|server| server.pause());
     three[2].restart();
-    let mut asked = tokio::spawn(send_request(three[2].channel().await));
-    let early = timeout(SILENCE, &mut asked).await;
+    let mut pending = tokio::spawn(send_request(three[2].channel().await));
+    let early = timeout(SILENCE, &mut pending).await;
     let address = three[2].address();
     let live = http(address, "/livez");
     three[..2].iter().for_each(|server| server.resume());
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     match early {
         Ok(early) => early.expect("task should not panic"),
-        Err(_) => asked.await.expect("task should not panic"),
+        Err(_) => pending.await.expect("task should not panic"),
     }
 }
 

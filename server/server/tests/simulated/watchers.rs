@@ -54,14 +54,14 @@ impl Watchers {
             known,
         };
         watchers.all = (0..WATCHERS.len())
-            .map(|number| watchers.newcomer(number))
+            .map(|number| watchers.new_watcher(number))
             .collect();
         Ok(watchers)
     }
 
     /// Returns a watcher that simulates a client resuming its watch after a failover or a server
     /// restart.
-    fn newcomer(&self, number: usize) -> Watcher {
+    fn new_watcher(&self, number: usize) -> Watcher {
         let (first, end, _) = WATCHERS[number];
         let wanted = EventFilter {
             range_end: vec![end].into(),
@@ -89,7 +89,7 @@ impl Watchers {
         }
         if commits.is_multiple_of(STAY) {
             let number = (commits / STAY) as usize % WATCHERS.len();
-            self.all[number] = self.newcomer(number);
+            self.all[number] = self.new_watcher(number);
         }
         Ok(())
     }

@@ -8,11 +8,11 @@ pub fn parse(rows: &[&str]) -> Vec<Operation> {
 }
 
 fn operation(row: &str) -> Operation {
-    let (asked, found) = match row.split_once(" = ") {
-        Some((asked, found)) => (asked, Some(held(found))),
+    let (request, found) = match row.split_once(" = ") {
+        Some((request, found)) => (request, Some(held(found))),
         None => (row, None),
     };
-    let words: Vec<&str> = asked.split(' ').collect();
+    let words: Vec<&str> = request.split(' ').collect();
     let call = match words[3..] {
         ["get"] => Call::Get,
         ["put", value] => Call::Put {

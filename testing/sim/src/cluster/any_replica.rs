@@ -220,8 +220,8 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         let (base, last) = (raft.base().index, raft.last().index);
         let mut output = witness.run(part, now, random)?;
         let begins = witness.raft().base().index;
-        let hands_over = |message: &Message| matches!(message.body, Body::TimeoutNow);
-        if output.messages.iter().any(hands_over) {
+        let is_transfer = |message: &Message| matches!(message.body, Body::TimeoutNow);
+        if output.messages.iter().any(is_transfer) {
             output.noted = Some("witness transferred leadership");
         } else if begins > last {
             output.noted = Some("witness log reset to snapshot metadata");
@@ -271,7 +271,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for WitnessMachine<M> 
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
 
     fn apply(&mut self, _: Bytes, context: &Context) -> io::Result<M::Response> {
-        unreachable!("a witness was asked to apply index {}", context.index)
+        unreachable!("a witness cannot apply index {}", context.index)
     }
 
     fn snapshot(&self) -> io::Result<M::Snapshot> {

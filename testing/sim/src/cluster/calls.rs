@@ -38,7 +38,7 @@ pub(super) struct Call {
 
 impl Call {
     /// Returns this call with a different timeout.
-    pub(super) fn lasting(self, within: Duration) -> Self {
+    pub(super) fn with_timeout(self, within: Duration) -> Self {
         Self { within, ..self }
     }
 

@@ -139,8 +139,8 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             0..=1 => self.read_by_token(random),
             3..=6 if has_sessions => self.once(random, workload),
             _ => {
-                let hasty = call.lasting(Duration::from_millis(random.between(1, 500)));
-                let call = if random.chance(200) { hasty } else { call };
+                let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
+                let call = if random.chance(200) { impatient } else { call };
                 let term = random.chance(300).then(|| call.term + random.below(2));
                 self.command(random, call, term, workload)
             }

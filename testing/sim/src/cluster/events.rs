@@ -28,7 +28,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Encodes and decodes a message, as the real transport does.
     pub(super) fn carried(&mut self, message: &Message) -> Message {
         let bytes = message.to_bytes();
-        self.journal.heard(self.now, message, &bytes);
+        self.journal.received(self.now, message, &bytes);
         Message::from_bytes(bytes).expect("encoded message should decode")
     }
 }

@@ -28,16 +28,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
         kinds.retain(|fault| self.faults.allows(*fault));
-        let mut survivors = self.members();
-        survivors.retain(|id| *id != leader && !self.hosts[id].setup.is_witness);
-        if kinds.is_empty() || survivors.is_empty() {
+        let mut remaining = self.members();
+        remaining.retain(|id| *id != leader && !self.hosts[id].setup.is_witness);
+        if kinds.is_empty() || remaining.is_empty() {
             return Ok(());
         }
         let (before, kind) = (self.clients.counts, self.random.pick(&kinds));
-        self.give_commands(&survivors)?;
+        self.give_commands(&remaining)?;
         self.log_event(format!("{kind:?} at the leader {leader}"));
         self.break_down(leader, kind);
-        self.give_commands(&survivors)?;
+        self.give_commands(&remaining)?;
         while !self.clients.open.is_empty() {
             self.pass(10 * MILLI)?;
         }
@@ -54,10 +54,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check()
     }
 
-    fn give_commands(&mut self, survivors: &[u64]) -> Result<(), Violation> {
+    fn give_commands(&mut self, remaining: &[u64]) -> Result<(), Violation> {
         for _ in 0..COMMANDS {
-            let id = self.random.pick(survivors);
-            let call = self.call(id).map(|call| Call::lasting(call, PATIENCE));
+            let id = self.random.pick(remaining);
+            let call = self.call(id).map(|call| Call::with_timeout(call, PATIENCE));
             call.into_iter().for_each(|call| self.give_command(call));
             let after = self.random.below(2 * MILLI);
             self.pass(after)?;

@@ -117,7 +117,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
             }
             Fault::Stranded => self.strand_leader(),
-            Fault::Transfer => self.hand_over(id),
+            Fault::Transfer => self.transfer_leadership(id),
             Fault::Members => self.change_members(id),
             Fault::Timing => self.change_timing(id),
             Fault::Stop => self.give(id, NodeInput::Stop(StopReason::Requested)),
@@ -298,7 +298,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 .iter_mut()
                 .for_each(|replica| replica.delay_reads(false));
             self.note_failed_reads(id, "read error while running");
-            self.go_on(id);
+            self.resume(id);
             self.schedule(id);
         }
     }
@@ -339,7 +339,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut changes = Vec::new();
         if members.len() < 6 && self.random.chance(600) {
             let is_witness = self.is_next_a_witness();
-            let new = self.newcomer(is_witness);
+            let new = self.new_replica(is_witness);
             changes.push(self.joining(new));
         }
         if members.len() > 1 && (changes.is_empty() || self.random.chance(300)) {
@@ -399,7 +399,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Starts a new replica with an empty disk. It is not a member yet.
-    pub(super) fn newcomer(&mut self, is_witness: bool) -> u64 {
+    pub(super) fn new_replica(&mut self, is_witness: bool) -> u64 {
         let new = self
             .hosts
             .keys()

@@ -29,7 +29,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// which is the fastest way to elect a successor.
     pub(super) fn strand(&mut self, id: u64) {
         if self.random.chance(500) {
-            self.hand_over(id);
+            self.transfer_leadership(id);
         }
         let after = self.random.below(5 * MILLI);
         self.at(after, SimEvent::CutOff(id));

@@ -57,7 +57,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Starts replacing `old`, and returns the ID of the new replica.
     fn begin_replacement(&mut self, leader: u64, old: u64) -> u64 {
-        let new = self.newcomer(false);
+        let new = self.new_replica(false);
         let mut change = self.joining(new);
         if let Change::Add(member) = &mut change {
             member.replaces = Some(ReplicaId(old));

@@ -88,11 +88,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
         let (answer, pending) = Responder::new();
-        self.handovers.push((successor, pending));
+        self.transfers.push((successor, pending));
         let to = Some(ReplicaId(leader));
         let request = TransferRequest { to, answer };
         self.give(successor, EngineInput::TransferLeadership(request));
-        self.step_until(|world| world.handovers.is_empty())?;
+        self.step_until(|world| world.transfers.is_empty())?;
         Ok(())
     }
 

@@ -362,7 +362,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 let new = if self.random.chance(500) && !self.faults.allows(Fault::Move) {
                     self.return_under_old_id(id)
                 } else {
-                    self.newcomer(is_witness)
+                    self.new_replica(is_witness)
                 };
                 self.data_loss = Some(DataLoss::Replaced(new));
             }

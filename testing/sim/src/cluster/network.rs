@@ -31,7 +31,7 @@ pub(super) struct Network {
 /// A replica that has requested to join and has not started yet.
 pub(super) struct Joining {
     id: u64,
-    asked: u64,
+    contact: u64,
     pending: Pending<Membership, MembersError>,
 }
 
@@ -171,11 +171,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Makes a new replica join the cluster through the member `asked`. The new replica starts once
+    /// Makes a new replica join the cluster through the member `contact`. The new replica starts once
     /// it has been added.
-    pub(super) fn join_at(&mut self, asked: u64) {
+    pub(super) fn join_at(&mut self, contact: u64) {
         let members = self.members();
-        if self.data_loss.is_some() || !members.contains(&asked) || members.len() >= 6 {
+        if self.data_loss.is_some() || !members.contains(&contact) || members.len() >= 6 {
             return;
         }
         let is_witness = self.is_next_a_witness();
@@ -186,23 +186,27 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .expect("at least one replica should exist")
             + 1;
         self.add_replica(new, Vec::new(), is_witness);
-        self.request_join(new, asked);
+        self.request_join(new, contact);
     }
 
-    fn request_join(&mut self, id: u64, asked: u64) {
-        let Change::Add(newcomer) = self.joining(id) else {
+    fn request_join(&mut self, id: u64, contact: u64) {
+        let Change::Add(joiner) = self.joining(id) else {
             unreachable!("`joining` returns `Change::Add`");
         };
         let (answer, pending) = Responder::new();
         let request = ChangeRequest {
-            changes: vec![Change::Add(newcomer)],
+            changes: vec![Change::Add(joiner)],
             expecting: None,
             within: little_raft_engine::JOIN_TIMEOUT,
             awaits_voters: false,
             answer,
         };
-        self.joins.push(Joining { id, asked, pending });
-        self.give(asked, EngineInput::ChangeMembers(Box::new(request)));
+        self.joins.push(Joining {
+            id,
+            contact,
+            pending,
+        });
+        self.give(contact, EngineInput::ChangeMembers(Box::new(request)));
     }
 
     /// Starts the replicas that were accepted, and retries failed join requests as an operator
@@ -211,11 +215,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let all = std::mem::take(&mut self.joins).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|join| join.pending.is_ready());
         self.joins = open;
-        for Joining { id, asked, pending } in ended {
+        for Joining {
+            id,
+            contact,
+            pending,
+        } in ended
+        {
             self.last_change = self.now;
             match pending.wait() {
                 Ok(_) => self.accept(id),
-                Err(error) if may_be_expected(&error) && self.is_expected(id, asked) => {
+                Err(error) if may_be_expected(&error) && self.is_expected(id, contact) => {
                     self.reach("retried join already accepted");
                     self.accept(id);
                 }
@@ -229,13 +238,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(MILLI, SimEvent::Start(id));
     }
 
-    fn is_expected(&self, id: u64, asked: u64) -> bool {
-        let running = self.hosts[&asked].running.as_ref();
+    fn is_expected(&self, id: u64, contact: u64) -> bool {
+        let running = self.hosts[&contact].running.as_ref();
         let members = running.map(|running| &running.membership().members[..]);
-        let Change::Add(newcomer) = self.joining(id) else {
+        let Change::Add(joiner) = self.joining(id) else {
             return false;
         };
-        members.and_then(|members| check_expected(members, &newcomer)) == Some(Ok(()))
+        members.and_then(|members| check_expected(members, &joiner)) == Some(Ok(()))
     }
 
     fn retry_join(&mut self, id: u64) {
@@ -249,7 +258,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             // added but was never started, a real operator would have to remove it manually.
             return self.at(MILLI, SimEvent::Start(id));
         }
-        let asked = self.random.pick(&running);
-        self.request_join(id, asked);
+        let contact = self.random.pick(&running);
+        self.request_join(id, contact);
     }
 }

@@ -97,9 +97,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         running.read_stale(task);
         let contact = running.progress().contact;
         let is_alone = running.membership().voters().eq([ReplicaId(id)]);
-        let heard = host.clock.shows(host.heard);
-        if contact > heard + campaign + SLACK_NANOS && !is_alone {
-            let late = (contact - heard) / MILLI;
+        let received_at = host.clock.shows(host.received_at);
+        if contact > received_at + campaign + SLACK_NANOS && !is_alone {
+            let late = (contact - received_at) / MILLI;
             let text = format!(
                 "replica {id} reported a contact time {late} ms after the last message \
                      that it received"

@@ -46,8 +46,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.start(first);
         let is_in_contact = |world: &Self| {
             let third = world.hosts[&third].running.as_ref();
-            let heard = third.and_then(|replica| replica.progress().leader);
-            heard == Some(ReplicaId(first)) && world.claims_leadership(first)
+            let leader = third.and_then(|replica| replica.progress().leader);
+            leader == Some(ReplicaId(first)) && world.claims_leadership(first)
         };
         let is_led = self.step_until(is_in_contact)?;
         self.drop_messages_from(first);

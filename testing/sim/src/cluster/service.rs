@@ -68,7 +68,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for host in self.hosts.values_mut() {
             host.wall_offset = self.random.below(2 * HOUR);
         }
-        self.hand_over(leader);
+        self.transfer_leadership(leader);
         self.pass(SECOND)?;
         for id in self.members() {
             self.request_command(id);

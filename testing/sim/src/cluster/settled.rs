@@ -156,7 +156,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(id) = self.misplaced() {
             return format!("the address of replica {id} has not been updated");
         }
-        if !self.handovers.is_empty() {
+        if !self.transfers.is_empty() {
             return "a leadership transfer is still pending".into();
         }
         let is_down = |id: &u64| self.hosts[id].running.is_none();

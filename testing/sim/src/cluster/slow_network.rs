@@ -62,7 +62,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn fail_over_slowly(
         &mut self,
         leader: u64,
-        survivors: &[u64],
+        remaining: &[u64],
         limits: Limits,
     ) -> Result<(), Violation> {
         let fault = self.random.pick(&[
@@ -79,7 +79,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.reach("leader can send only small messages");
             }
         }
-        self.commit_in_time(survivors, limits, 2 * MTU)?;
+        self.commit_in_time(remaining, limits, 2 * MTU)?;
         self.reach("failover on slow links");
         Ok(())
     }
@@ -109,7 +109,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             })?;
             let id = self.random.pick(members);
             if let Some(call) = self.call(id).filter(|_| self.clients.open.is_empty()) {
-                self.give_command(call.lasting(Duration::from_nanos(limit)));
+                self.give_command(call.with_timeout(Duration::from_nanos(limit)));
             }
             self.pass(20 * MILLI)?;
         }

@@ -53,13 +53,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Resumes a stalled replica. Deferred events run in random order, because in production they
     /// are handled by different threads.
-    pub(super) fn go_on(&mut self, id: u64) {
+    pub(super) fn resume(&mut self, id: u64) {
         let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
         let stall = mem::take(&mut host.stall);
         if stall.is_paused {
-            self.checks.goes_on(id, self.now);
+            self.checks.resumed(id, self.now);
         }
         for due in stall.waiting {
             let after = self.random.below(2 * MILLI);

@@ -11,13 +11,13 @@ use little_raft_engine::{EngineInput, Responder, TransferRequest};
 use super::world::World;
 
 /// A pending leadership transfer, with the ID of the replica that received the request.
-pub(super) type Handover = (u64, Pending<ReplicaId, TransferError>);
+pub(super) type Transfer = (u64, Pending<ReplicaId, TransferError>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
-    pub(super) fn hand_over(&mut self, id: u64) {
+    pub(super) fn transfer_leadership(&mut self, id: u64) {
         let (answer, pending) = Responder::new();
-        self.handovers.push((id, pending));
+        self.transfers.push((id, pending));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
         let is_named = !others.is_empty() && self.random.chance(500);
@@ -31,9 +31,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks all completed transfers. The reported successor must be a different replica that has
     /// actually been leader.
     pub(super) fn poll_transfers(&mut self) {
-        let all = std::mem::take(&mut self.handovers).into_iter();
+        let all = std::mem::take(&mut self.transfers).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
-        self.handovers = open;
+        self.transfers = open;
         for (id, pending) in ended {
             let Ok(leader) = pending.wait() else { continue };
             self.reach("leadership transfer completed");

@@ -65,7 +65,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         &mut self,
         leader: u64,
     ) -> Result<Option<[Candidate<M>; 2]>, Violation> {
-        let (voters, id) = (self.members(), self.newcomer(false));
+        let (voters, id) = (self.members(), self.new_replica(false));
         let learner = Member {
             role: Some(Role::Learner),
             ..Member::voter(id, address(id))

@@ -41,7 +41,7 @@ use super::repair::Repair;
 use super::replica::{Part, Setup};
 use super::simulation::Options;
 use super::stall::Stall;
-use super::transfers::Handover;
+use super::transfers::Transfer;
 use super::upgrade::Binary;
 use crate::clock::{Clock, MICRO, MILLI, SECOND, generate_drift, leases};
 use crate::journal::Journal;
@@ -154,7 +154,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) stall: Stall,
     pub(super) is_gone: bool,
     /// The arrival time of the last message.
-    pub(super) heard: u64,
+    pub(super) received_at: u64,
     /// The error with which the replica last stopped.
     pub(super) last_error: String,
 }
@@ -182,7 +182,7 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) changes: Vec<Change>,
     pub(super) joins: Vec<Joining>,
     pub(super) network: Network,
-    pub(super) handovers: Vec<Handover>,
+    pub(super) transfers: Vec<Transfer>,
     /// Creates the leaders' background tasks, if there are any.
     pub(super) finder: Option<TaskFactory<M>>,
     /// The membership versions for which a conditional change has succeeded.
@@ -284,7 +284,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             changes: Vec::new(),
             joins: Vec::new(),
             network: Network::default(),
-            handovers: Vec::new(),
+            transfers: Vec::new(),
             finder: None,
             changed: BTreeSet::new(),
             last_change: 0,
@@ -491,7 +491,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             Body::Ping(_) => {}
             _ if message.to.0 != to => {}
             _ => {
-                host.heard = self.now;
+                host.received_at = self.now;
                 self.checks.arrives(self.now, &message);
             }
         }
@@ -590,7 +590,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             is_far: false,
             stall: Stall::default(),
             is_gone: false,
-            heard: 0,
+            received_at: 0,
             last_error: String::new(),
         };
         self.hosts.insert(id, host);

@@ -257,7 +257,7 @@ impl Printer {
     pub fn timing(&mut self, answer: &TimingResponse) -> Result<(), ClientError> {
         let of = |nanos: u64| Duration::from_nanos(nanos);
         let (heartbeat, election) = (of(answer.heartbeat_ns), of(answer.election_ns));
-        let whose = if answer.agreed {
+        let scope = if answer.agreed {
             "all replicas"
         } else {
             "from this replica's flags; no cluster-wide setting"
@@ -265,7 +265,7 @@ impl Printer {
         match self.format {
             OutputFormat::Simple => Ok(writeln!(
                 self.out,
-                "heartbeat {heartbeat:?}, election {election:?} ({whose})"
+                "heartbeat {heartbeat:?}, election {election:?} ({scope})"
             )?),
             OutputFormat::Json => self.json(&json::timing(answer)),
             OutputFormat::Table => no_table(),

@@ -117,7 +117,7 @@ fn router(stage: &Arc<DemoState>, group: Arc<ClusterSubscription>, address: Sock
     let about = About {
         mode: Mode::Demo,
         endpoints: endpoints(stage),
-        seats: SLOTS,
+        max_replicas: SLOTS,
     };
     let frames = move || async move { events(group.watch().await) };
     let own = Router::new()

@@ -57,7 +57,7 @@ impl TestCluster {
 
     /// Starts a replica with an empty data directory, and returns the membership change that adds
     /// the replica to the cluster formed by `members`.
-    pub fn newcomer(&mut self, which: usize, members: &[usize]) -> Change {
+    pub fn new_member(&mut self, which: usize, members: &[usize]) -> Change {
         let wiped = self.replicas.prepare_join_after_add(which, members);
         wiped.expect("data directory should be cleared");
         self.replicas.start(which).expect("process should start");

@@ -109,12 +109,12 @@ fn trace_of_slow_put_shows_the_slow_stage() {
         let on_leader = ["queue", "local fsync", "quorum commit", "apply"];
         let on_follower = ["queue", "forward", "local fsync", "quorum commit", "apply"];
         let mut traces = 1..;
-        for (asked, paused, stages, slow) in [
+        for (contact, paused, stages, slow) in [
             (&servers[0], &servers[1..], &on_leader[..], "quorum commit"),
             (&servers[1], &servers[..1], &on_follower[..], "forward"),
         ] {
             for trace in traces.by_ref() {
-                slow_put(asked, trace, paused).await;
+                slow_put(contact, trace, paused).await;
                 if slow_stage(&collector, trace, stages).await.as_deref() == Some(slow) {
                     break;
                 }

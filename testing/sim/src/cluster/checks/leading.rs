@@ -21,7 +21,7 @@ const PATIENCE: u64 = 800 * MILLI;
 struct Peer {
     id: ReplicaId,
     incarnation: u64,
-    heard: u64,
+    received_at: u64,
     matched: u64,
 }
 
@@ -63,7 +63,7 @@ impl Leading {
     }
 
     /// Records a received message. A replica tracks incarnation numbers only for known members.
-    pub(super) fn heard(&mut self, now: u64, message: &Message, is_known: bool) {
+    pub(super) fn received(&mut self, now: u64, message: &Message, is_known: bool) {
         let pair = (message.to, message.from);
         let latest = self.starts.get(&pair);
         // Incarnation numbers are compared with wrapping arithmetic, because a forged message may
@@ -88,7 +88,7 @@ impl Leading {
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
         {
-            peer.heard = now;
+            peer.received_at = now;
             if let AppendOutcome::Matched(index) = reply.outcome {
                 peer.matched = peer.matched.max(index);
             }
@@ -131,7 +131,7 @@ impl Leadership {
         let new = |id| Peer {
             id,
             incarnation: 0,
-            heard: now,
+            received_at: now,
             matched: 0,
         };
         let peers = ids.map(|id| self.peer(id).copied().unwrap_or(new(id)));
@@ -172,7 +172,7 @@ impl Leadership {
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
         let increase = step.raft.election_timeout() - step.raft.config().timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
-        let has_answered = |peer: &Peer| peer.heard + limit >= now;
+        let has_answered = |peer: &Peer| peer.received_at + limit >= now;
         let is_in_contact = |id| id == step.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {

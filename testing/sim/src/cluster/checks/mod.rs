@@ -127,7 +127,7 @@ impl Checks {
     }
 
     /// Records that a process has resumed after a pause.
-    pub(super) fn goes_on(&mut self, id: u64, now: u64) {
+    pub(super) fn resumed(&mut self, id: u64, now: u64) {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.awake_since = now;
         }
@@ -199,7 +199,7 @@ impl Checks {
             let members = recipient.map(|replica| replica.logical.membership());
             let is_known =
                 members.is_some_and(|membership| membership.member(message.from).is_some());
-            self.leading.heard(now, message, is_known);
+            self.leading.received(now, message, is_known);
             self.coverage_points.arrives(message);
         }
     }
