@@ -8,7 +8,7 @@ use little_raft_core::{Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;
-use crate::error::{MembersError, ProposeError, ReadError, TransferError};
+use crate::error::{ProposeError, ReadError, TransferError};
 use crate::inputs::TransferRequest;
 use crate::pending::{Responder, Wait};
 use crate::raw::RawStateMachine;

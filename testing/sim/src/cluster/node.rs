@@ -21,10 +21,11 @@ use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
 use super::any_replica::{AnyReplica, WitnessMachine};
 use super::checks::Durable;
 use super::disk::SimDisk;
+use super::host::time;
 use super::peers::SimPeers;
 use super::probe::Probe;
 use super::replica::{Replica, Setup, skip_markers};
-use super::world::{World, time};
+use super::world::World;
 
 /// The cluster token of all simulated replicas.
 pub(super) const TOKEN: &str = "simulated";

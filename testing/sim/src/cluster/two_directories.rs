@@ -13,8 +13,9 @@ use little_raft_engine::EngineInput;
 use super::any_replica::AnyReplica;
 use super::disk::SimDisk;
 use super::fault::Fault;
+use super::host::time;
 use super::replica::Part;
-use super::world::{SimEvent, World, address, time};
+use super::world::{SimEvent, World, address};
 use crate::clock::{Clock, MILLI, SECOND};
 use crate::report::Violation;
 

@@ -1,0 +1,83 @@
+//! Delays, drops and duplicates the messages between replicas.
+
+use std::fmt::Debug;
+
+use little_raft::cluster::Message;
+use little_raft::raw::RawStateMachine;
+use little_raft_core::message::Body;
+use little_raft_engine::EngineInput;
+
+use super::fault::Fault;
+use crate::clock::{MICRO, MILLI};
+
+use super::world::{SimEvent, World};
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    pub(super) fn send(&mut self, to: u64, message: Message) {
+        let from = message.from.0;
+        let environment = if self.faults.allows(Fault::Loss) {
+            self.environment
+        } else {
+            self.environment.without_loss()
+        };
+        let is_cut = self.cut.contains(&(from, to));
+        // The sender cannot detect which direction of a link has failed, so a failure in either
+        // direction may cause the peer to be reported as unreachable.
+        let is_doubted = is_cut || self.cut.contains(&(to, from));
+        if is_doubted && self.random.chance(300) {
+            let after = self.random.below(50 * MILLI);
+            self.at(after, SimEvent::Unreachable { id: from, peer: to });
+        }
+        if is_cut || self.random.chance(environment.loss) {
+            return;
+        }
+        if let Some(links) = &mut self.links {
+            if let Some(after) = links.transmit(self.now, to, &message, &mut self.random) {
+                self.at(after, SimEvent::Arrive(to, Box::new(message)));
+            }
+            return;
+        }
+        for _ in 0..=u64::from(self.random.chance(environment.copies)) {
+            let is_far = self.hosts.get(&to).is_some_and(|host| host.is_far);
+            let late = self.random.chance(environment.late) || is_far;
+            let most = if late {
+                environment.late_max
+            } else {
+                environment.delay_max
+            };
+            let mut after = environment.some(&mut self.random, 20 * MICRO, most);
+            if !self.injects_faults {
+                // A fault-free link preserves message order.
+                let last = self.arrivals.entry((from, to)).or_default();
+                after = after.max(last.saturating_sub(self.now) + 1);
+                *last = self.now + after;
+            }
+            self.at(after, SimEvent::Arrive(to, Box::new(message.clone())));
+        }
+    }
+
+    pub(super) fn arrive(&mut self, to: u64, message: &Message) {
+        let message = self.carried(message);
+        let Some(host) = self.hosts.get_mut(&to).filter(|it| it.running.is_some()) else {
+            return;
+        };
+        match &message.body {
+            Body::Pong(ping, _) => {
+                let sender = host
+                    .running
+                    .as_ref()
+                    .and_then(|it| it.membership().member(message.from));
+                if sender.is_some_and(|it| it.address != ping.target) {
+                    self.reach("replica discovered at an unrecorded address");
+                }
+            }
+            Body::Ping(_) => {}
+            _ if message.to.0 != to => {}
+            _ => {
+                host.received_at = self.now;
+                self.checks.arrives(self.now, &message);
+            }
+        }
+        self.give(to, EngineInput::message(message.into()));
+    }
+}

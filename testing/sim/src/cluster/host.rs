@@ -1,0 +1,146 @@
+//! The hosts of the replicas, and their random settings.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use little_raft::cluster::{Member, ReplicaId};
+use little_raft::internals::{ForeignPeers, MemberFileWriter};
+use little_raft::raw::RawStateMachine;
+use little_raft::storage::Identity;
+use little_raft_core::{Entry, Now};
+use little_raft_engine::{ApplierConfig, EngineConfig};
+
+use super::any_replica::AnyReplica;
+use super::checks::Durable;
+use super::disk::SimDisk;
+use super::node::AnyNode;
+use super::repair::Repair;
+use super::replica::{Part, Setup};
+use super::stall::Stall;
+use super::upgrade::Binary;
+use crate::clock::{Clock, MILLI};
+use crate::random::Random;
+
+use super::world::{SNAPSHOT_ENTRIES, World};
+
+/// The host of a replica. Its disk outlives the replica's process.
+pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
+    pub(super) disk: SimDisk,
+    /// The log that must be on its disk.
+    pub(super) durable: Durable,
+    pub(super) setup: Setup,
+    pub(super) binary: Binary,
+    pub(super) running: Option<AnyReplica<M>>,
+    /// The repair in progress, during which the replica is not running.
+    pub(super) repair: Option<Repair>,
+    pub(super) member_file: Option<MemberFileWriter>,
+    /// The members of other clusters that have pinged this process.
+    pub(super) foreign_peers: ForeignPeers,
+    pub(super) node: Option<AnyNode<M>>,
+    /// The incarnation number. Events for earlier incarnations are ignored.
+    pub(super) start: u64,
+    pub(super) busy: BTreeSet<Part>,
+    pub(super) wake_at: Option<u64>,
+    pub(super) clock: Clock,
+    /// The offset of its wall clock from the simulated time.
+    pub(super) wall_offset: u64,
+    /// The latest read confirmation round that it has started.
+    pub(super) read_round: u64,
+    pub(super) is_slow: bool,
+    /// Whether messages to it are delayed.
+    pub(super) is_far: bool,
+    pub(super) stall: Stall,
+    pub(super) is_gone: bool,
+    /// The arrival time of the last message.
+    pub(super) received_at: u64,
+    /// The error with which the replica last stopped.
+    pub(super) last_error: String,
+}
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    pub(super) fn add_replica(&mut self, id: u64, initial_members: Vec<Member>, is_witness: bool) {
+        let random = &mut self.random;
+        let directory_id = random.next() | 1;
+        let mut sizes = Random::new(!directory_id);
+        let bootstrap = Identity {
+            cluster: self.cluster,
+            replica: ReplicaId(id),
+            directory_id,
+            initial_members,
+            incarnation: 0,
+        };
+        let setup = Setup {
+            bootstrap,
+            is_witness,
+            heals: self.disks.is_some() || !directory_id.is_multiple_of(3),
+            waits_for_all: self.disks.is_some() && sizes.chance(500),
+            // Replaying a recording costs as much CPU time as running the core.
+            is_recorded: self.is_recorded || self.disks.is_none() && id.is_multiple_of(3),
+            engine: EngineConfig {
+                timeout: Duration::from_secs(2),
+                // Room for 10 to 300 empty entries.
+                held_bytes_max: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
+                // The digest interval must span several heartbeats, so that followers can catch up
+                // between two digest comparisons. Followers learn the commit index only from the
+                // next heartbeat.
+                digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
+                tail_entries: random.pick(&[0, 10, 100]),
+                tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
+                snapshot_rate: sizes.pick(&[None, Some(1 << 20)]),
+                ..EngineConfig::default()
+            },
+            applier: ApplierConfig {
+                snapshot_entries: self
+                    .snapshot_entries
+                    .unwrap_or(random.pick(&SNAPSHOT_ENTRIES)),
+                snapshot_bytes: sizes.pick(&[(0, 1 << 10), (1 << 10, 1 << 20)]),
+                sessions_max: self.clients.sessions_max,
+            },
+            segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
+            tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
+            chunk_bytes: random.between(16, 2_000) as usize,
+            stored_every: self.stored_every,
+            stages: self.disks.is_some() && sizes.chance(500),
+            piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
+        };
+        let host = Host {
+            disk: SimDisk::default(),
+            durable: self.checks.add_replica(id, directory_id, is_witness),
+            setup,
+            binary: Binary::default(),
+            running: None,
+            repair: None,
+            member_file: None,
+            foreign_peers: ForeignPeers::default(),
+            node: None,
+            start: 0,
+            busy: BTreeSet::new(),
+            wake_at: None,
+            clock: Clock::generate(self.drift, random),
+            wall_offset: 0,
+            read_round: 0,
+            is_slow: false,
+            is_far: false,
+            stall: Stall::default(),
+            is_gone: false,
+            received_at: 0,
+            last_error: String::new(),
+        };
+        self.hosts.insert(id, host);
+    }
+
+    /// Decides randomly whether the next replica is a witness.
+    pub(super) fn is_next_a_witness(&mut self) -> bool {
+        let random = self.witnesses.as_mut();
+        random.is_some_and(|random| random.chance(400))
+    }
+}
+
+/// Returns the current readings of a replica's clocks.
+pub(super) fn time<M: RawStateMachine<Response: Debug>>(now: u64, host: &Host<M>) -> Now {
+    Now {
+        monotonic: host.clock.shows(now),
+        wall: now + host.wall_offset,
+    }
+}

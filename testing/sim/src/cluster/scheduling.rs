@@ -1,0 +1,277 @@
+//! Schedules and runs the components of running replicas, and handles their stops.
+
+use std::fmt::Debug;
+
+use little_raft::cluster::ReplicaId;
+use little_raft::error::StopReason;
+use little_raft::internals::{Corruption, Job, NodeInput};
+use little_raft::raw::RawStateMachine;
+use little_raft::status::State;
+use little_raft_tools::record::playback::{self, Record};
+
+use super::checks::Step;
+use super::disk_faults::may_be_foreign;
+use super::probe::Probe;
+use super::replica::Part;
+use crate::clock::{MICRO, MILLI};
+
+use super::host::time;
+use super::world::{SimEvent, World, address};
+
+impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
+    /// Signals that a replica's deadline has passed.
+    pub(super) fn wake(&mut self, id: u64) {
+        let running = self
+            .hosts
+            .get_mut(&id)
+            .and_then(|host| host.running.as_mut());
+        if let Some(running) = running {
+            running.wake();
+            self.schedule(id);
+        }
+    }
+
+    pub(super) fn give(&mut self, id: u64, input: impl Into<NodeInput<Probe<M>>>) {
+        let running = self
+            .hosts
+            .get_mut(&id)
+            .and_then(|host| host.running.as_mut());
+        if let Some(running) = running {
+            running.give(input);
+            self.schedule(id);
+        }
+    }
+
+    /// Schedules the next work item of each of a replica's components.
+    pub(super) fn schedule(&mut self, id: u64) {
+        let Some(host) = self.hosts.get_mut(&id) else {
+            return;
+        };
+        let Some(running) = &host.running else {
+            return;
+        };
+        let slow = if host.is_slow { 40 } else { 1 };
+        let environment = self.environment;
+        // Limit the transfer rate only during the fault phase. At a low rate, the log may be
+        // compacted past each snapshot before its transfer completes.
+        let pause = if self.injects_faults && self.disks.is_none() {
+            host.setup.piece_pause_max
+        } else {
+            MILLI
+        };
+        let store_max = if running.is_reading() {
+            environment.read_max
+        } else {
+            slow * MILLI
+        };
+        let apply_max = if running.awaits_skip() {
+            40 * MILLI
+        } else {
+            slow * 200 * MICRO
+        };
+        let mut todo = Vec::new();
+        for (part, most) in [
+            (Part::Core, 30 * MICRO),
+            (Part::Log, slow * environment.flush_max),
+            (Part::Store, store_max),
+            (Part::Applier, apply_max),
+            (Part::Saver, slow * 5 * MILLI),
+            (Part::Sender, pause),
+        ] {
+            if running.has_work(part) && host.busy.insert(part) {
+                todo.push((
+                    environment.some(&mut self.random, MICRO, most),
+                    SimEvent::Run {
+                        id,
+                        start: host.start,
+                        part,
+                    },
+                ));
+            }
+        }
+        let wake = running
+            .deadline()
+            .and_then(|deadline| host.clock.reaches(deadline));
+        let earlier = wake.filter(|wake| host.wake_at.is_none_or(|scheduled| *wake < scheduled));
+        // A busy engine needs no wake-up event, because it checks its deadline each time it runs.
+        if let Some(wake) = earlier.filter(|_| !host.busy.contains(&Part::Core)) {
+            host.wake_at = Some(wake);
+            todo.push((
+                wake.saturating_sub(self.now),
+                SimEvent::Wake {
+                    id,
+                    start: host.start,
+                },
+            ));
+        }
+        todo.into_iter()
+            .for_each(|(after, due)| self.at(after, due));
+    }
+
+    pub(super) fn run_part(&mut self, id: u64, start: u64, part: Part) {
+        let now = self.now;
+        let Some(host) = self.hosts.get_mut(&id) else {
+            return;
+        };
+        if host.start != start {
+            return;
+        }
+        host.busy.remove(&part);
+        let now = time(now, host);
+        let Some(running) = &mut host.running else {
+            return;
+        };
+        let output = match running.run(part, now, &mut self.random) {
+            Ok(output) => output,
+            Err(reason) => return self.failed(id, &reason),
+        };
+        if let Some(part) = output.record.filter(|_| self.is_recorded) {
+            let record = self.records.entry(id);
+            let record = record.or_insert_with(|| Record::new(&address(id)));
+            record.add(playback::Part {
+                begins_chunk: part.begins_chunk,
+                bytes: part.bytes,
+                ahead: self.now.wrapping_sub(now.monotonic) as i64,
+            });
+        }
+        if let Some(leader) = output.deserted {
+            let text =
+                format!("{id} started a campaign despite recent contact with its leader {leader}");
+            return self.violate("no disruptive campaigns", text);
+        }
+        let is_stopping = output.stop == Some(StopReason::Requested);
+        if let Some(reason) = output.stop.filter(|_| !is_stopping) {
+            return self.ended(id, &reason);
+        }
+        let is_foreign = may_be_foreign(self.disks.as_ref(), running.raft());
+        if part == Part::Core && !self.ledger.open().is_closed {
+            let step = Step {
+                now: self.now,
+                id: ReplicaId(id),
+                raft: running.raft(),
+                sends: &output.messages,
+                write: output.write.as_ref(),
+            };
+            if is_foreign {
+                self.checks.skip(&step);
+            } else if let Err(violation) = self.checks.stepped(&step) {
+                return self.violate(violation.invariant, violation.what);
+            }
+        }
+        let progress = running.progress();
+        if part == Part::Log
+            && !self.ledger.open().is_closed
+            && let Err(violation) = self.checks.flushed(ReplicaId(id), &output.messages)
+        {
+            return self.violate(violation.invariant, violation.what);
+        }
+        if progress.state == State::Leader && !is_foreign {
+            self.leads(id, progress.term);
+            self.schedule_change_partition(id);
+        }
+        if part == Part::Core {
+            self.observe_volume(id);
+        }
+        if output.agrees_to_skip {
+            self.note_agreement(id);
+        }
+        self.pause_in_round(id, &output.messages);
+        self.send_from(id, output.messages);
+        output
+            .jobs
+            .into_iter()
+            .for_each(|job| self.run_job(id, job));
+        if is_stopping && self.injects_faults {
+            self.at(0, SimEvent::Stop { id, start });
+        }
+        self.schedule(id);
+        let counted = output.noted.into_iter().chain(output.reached);
+        counted.for_each(|what| self.reach(what));
+        if output.begins_snapshot {
+            let after = self.random.between(MILLI, 100 * MILLI);
+            self.at(after, SimEvent::Interrupt(id));
+        }
+    }
+
+    /// Handles a stop requested by the replica's engine.
+    pub(super) fn ended(&mut self, id: u64, reason: &StopReason) {
+        if *reason == StopReason::WrongCluster {
+            return self.begin_repair(id, Corruption::WrongCluster);
+        }
+        if self.is_corrupted(id) && Corruption::of(reason).is_some() {
+            return self.failed(id, reason);
+        }
+        let is_removed = *reason == StopReason::Removed;
+        if is_removed && self.got_forged_removal.remove(&id) {
+            self.reach("replica stopped by a forged removal notice");
+            return self.kill(id);
+        }
+        self.host(id)
+            .running
+            .iter()
+            .for_each(|it| it.status().engine_stopped(reason.clone()));
+        self.run_job(id, Job::RecordMembers);
+        let host = self.host(id);
+        (host.running, host.last_error) = (None, reason.to_string());
+        self.log_event(format!("{id} stops: {reason}"));
+        if self.disks.is_some() {
+            self.check_stop(id, reason);
+        } else if is_removed {
+            self.hosts
+                .get_mut(&id)
+                .expect("replica should exist")
+                .is_gone = true;
+            self.reach("replica removed");
+        } else {
+            self.violate(
+                "no unexpected stops",
+                format!("replica {id} stopped: {reason}"),
+            );
+        }
+    }
+
+    /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
+    /// by a disk failure, corruption or an outdated binary.
+    fn failed(&mut self, id: u64, reason: &StopReason) {
+        match reason {
+            _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
+            StopReason::Command { entry, .. } => return self.stop_at_poison(id, *entry),
+            StopReason::Diverged { .. } => self.note_divergence(id),
+            _ => {}
+        }
+        self.handle_error(id, &reason.to_string(), Corruption::of(reason));
+    }
+
+    /// Like `failed`, with the corruption that was `found`, if any.
+    pub(super) fn handle_error(&mut self, id: u64, error: &str, found: Option<Corruption>) {
+        match self.hosts[&id].disk.has_failed_operation() {
+            true => self.stop_after_disk_failure(id, error),
+            false if self.is_too_old(error) => self.lock_out(id),
+            false if self.is_corrupted(id) => self.found_corruption(id, error, found),
+            false => self.violate(
+                "no unexpected stops",
+                format!("replica {id} stopped: {error}"),
+            ),
+        }
+    }
+
+    fn leads(&mut self, id: u64, term: u64) {
+        match self.leaders.insert(term, id) {
+            Some(other) if other != id => {
+                let text = format!("replicas {other} and {id} are both leader of term {term}");
+                self.violate("election safety", text);
+            }
+            Some(_) => {}
+            None => {
+                self.reach("leader elected");
+                self.log_event(format!("{id} becomes leader of term {term}"));
+                if self.now < self.strand_until {
+                    let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
+                    let after = self.random.below(most);
+                    self.at(after, SimEvent::Strand(id));
+                }
+                self.rush_to(id);
+            }
+        }
+    }
+}
