@@ -60,7 +60,7 @@ impl Network {
                     }
                 }
             }
-            self.now += INTERVAL_MIN;
+            self.now += INTERVAL_MIN.as_nanos() as u64;
         }
         all
     }

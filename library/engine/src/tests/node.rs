@@ -59,10 +59,10 @@ impl<M: RawStateMachine + Clone> Node<M> {
             ),
             ..settings.engine
         };
-        let parts = replica.begin(machine, config, engine, settings.applier, now)?;
+        let (engine, workers) = replica.begin(machine, config, engine, settings.applier, now)?;
         Ok(Self {
-            engine: parts.engine,
-            applier: parts.applier,
+            engine,
+            applier: workers.applier,
             storage,
             cost: Box::new(|_| Duration::ZERO),
             commit_cost: Duration::ZERO,
@@ -74,9 +74,9 @@ impl<M: RawStateMachine + Clone> Node<M> {
             works: VecDeque::new(),
             spent: Duration::ZERO,
             scheduler: Scheduler::default(),
-            log: parts.log,
+            log: workers.log,
             writes: Vec::new(),
-            files: parts.files,
+            files: workers.files,
             sources: Vec::new(),
         })
     }
@@ -87,7 +87,9 @@ impl<M: RawStateMachine + Clone> Node<M> {
     }
 
     fn stop_with(&mut self, reason: StopReason) {
-        self.engine.stop(reason == StopReason::Removed).wake_all();
+        self.engine
+            .stop(crate::Unavailable::Stopped, reason == StopReason::Removed)
+            .wake_all();
         self.stopped = Some(reason);
     }
 
