@@ -9,10 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft::cluster::ReplicaId;
-use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::status::{State, Status};
 use little_raft::{Context, Replica};
+use little_raft_node::WalStorage;
 use little_raft_wal::{Disk, DiskFile, DiskLock, RealDisk};
 use serde_json::{Value, json};
 

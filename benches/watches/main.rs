@@ -13,13 +13,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use common::{compare, key};
 use little_raft_api::etcdserverpb::{PutRequest, WatchResponse};
 use little_raft_benches::{Bound, Options, Report};
-use side::Side;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Streaming;
+
+use common::{compare, key};
+use side::Side;
 
 /// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;

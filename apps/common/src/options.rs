@@ -133,7 +133,7 @@ impl ReplicaOptions {
             .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
             .bootstrap(|bootstrap| bootstrap.wait_for_all = self.wait_for_all_initial_members)
             .healing(|healing| healing.enabled = !self.no_self_healing)
-            .release(env!("CARGO_PKG_VERSION"));
+            .healing(|healing| healing.release = Some(env!("CARGO_PKG_VERSION").into()));
         if let Some(tls) = self.peer_tls.transport() {
             tls.check()?;
             builder = builder.tls(tls);

@@ -93,10 +93,10 @@ fn replica_does_not_join_another_app() {
     assert_eq!(replica.status().members.len(), 1);
 }
 
-/// The core's tests check that a replica does not vote until this wait has ended.
+/// The library's tests check the effect of the option.
 #[test]
 fn flag_extends_the_wait_for_initial_members() {
-    let bootstrap_wait = |flags: &[&str]| {
+    let waits_for_all = |flags: &[&str]| {
         let directory = tempfile::tempdir().unwrap();
         let data_dir = format!("--data-dir={}/1", directory.path().display());
         let members = [1, 2, 3].map(|id| format!("{id}={}", address::free_address()));
@@ -105,13 +105,12 @@ fn flag_extends_the_wait_for_initial_members() {
             Options::parse_from([&["app", "--listen=", &data_dir, &members], flags].concat());
         let (sender, wait) = mpsc::channel();
         let started = options.replica.start("test", |builder| {
-            let builder = builder.adjust(move |config| sender.send(config.bootstrap_wait).unwrap());
+            let builder = builder.bootstrap(|it| sender.send(it.wait_for_all).unwrap());
             builder.start(|| Nothing)
         });
         started.unwrap().0.stop().wait().unwrap();
         wait.try_recv().unwrap()
     };
-    assert_eq!(bootstrap_wait(&[]), Duration::from_secs(10));
-    let year = Duration::from_secs(365 * 86_400);
-    assert!(bootstrap_wait(&["--wait-for-all-initial-members"]) >= year);
+    assert!(!waits_for_all(&[]));
+    assert!(waits_for_all(&["--wait-for-all-initial-members"]));
 }

@@ -3,8 +3,7 @@
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes};
-use little_raft::internals::ExportedSnapshot;
-use little_raft::raw::{Position, Snapshot};
+use little_raft::raw::{ExportedSnapshot, Position, Snapshot};
 use little_raft_core::codec_struct;
 
 use crate::bucket::Bucket;

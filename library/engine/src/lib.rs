@@ -54,6 +54,7 @@ use std::time::Duration;
 
 use little_raft_core::Now;
 
+pub use crate::pending::{Abandoned, Responder, Wait};
 pub use config::EngineConfig;
 pub use context::Context;
 pub use engine::Engine;
@@ -69,8 +70,7 @@ pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
 pub use machine::retry::{Pause, is_disk_full};
 pub use machine::sessions::{SessionCommand, Sessions, library_state};
-pub use machine::skips::Agreement;
-pub use machine::skips::SkipCommand;
+pub use machine::skips::{Agreement, SkipCommand};
 pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
 pub use requests::changes::ChangeRequest;
@@ -83,15 +83,12 @@ pub use scrubber::{Finding, Scrubber};
 pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
 pub use snapshots::snapshot_sender::SnapshotRead;
 pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};
-pub use snapshots::stream::read_with;
-pub use snapshots::stream::{ChunkWriter, FullSnapshot};
+pub use snapshots::stream::{ChunkWriter, FullSnapshot, read_with};
 pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;
 pub use unavailable::Unavailable;
-
-pub use crate::pending::{Abandoned, Responder, Wait};
 
 /// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are
 /// released and the engine can measure the apply rate.

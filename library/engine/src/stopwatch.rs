@@ -15,6 +15,7 @@ pub struct Stopwatch {
 
 impl Stopwatch {
     /// Starts in [`Stage::Queued`] at this time of the monotonic clock.
+    #[doc(hidden)]
     pub fn start(start: u64) -> Self {
         let stages = Arc::new(Mutex::new(vec![(Some(Stage::Queued), Duration::ZERO)]));
         Self { start, stages }

@@ -3,6 +3,9 @@
 pub use little_raft_core::message::Class;
 pub use little_raft_core::{Codec, Member, Membership, Message, ReplicaId, Role};
 
+pub use crate::builder::initial_member::InitialMember;
 pub use crate::members::MemberChange;
+#[cfg(feature = "net")]
+pub use crate::transport::TcpCluster;
 pub use crate::transport::{Inbox, MemoryCluster, Reply};
 pub use crate::witness::Witness;

@@ -5,5 +5,6 @@ pub use little_raft_core::Timing;
 pub use little_raft_net::Certificates;
 #[cfg(feature = "net")]
 pub use little_raft_net::Tls;
+pub use little_raft_node::HealingOptions;
 
-pub use crate::options::{BootstrapOptions, HealingOptions, Options};
+pub use crate::options::{BootstrapOptions, Options};

@@ -1,7 +1,7 @@
 //! Error types.
 
-pub use little_raft_engine::error::ClientError;
+pub use little_raft_core::ConfigError;
 pub use little_raft_engine::error::{
-    ChangeError, DecodeError, EntryId, MembersError, ProposeError, ReadError, Rejected, StartError,
-    StopReason, StorageError, TransferError, UnknownCause,
+    ChangeError, ClientError, DecodeError, EntryId, MembersError, ProposeError, ReadError,
+    Rejected, StartError, StopReason, StorageError, TransferError, UnknownCause,
 };

@@ -7,9 +7,9 @@ use little_raft_engine::error::{ProposeError, StopReason};
 use little_raft_engine::pending::Pending;
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_node::Status;
 
 use crate::replica::Replica;
-use crate::shared_status::Status;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Waits until this replica is the leader and has applied every command of earlier terms.

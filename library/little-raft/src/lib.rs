@@ -76,15 +76,12 @@
 //! # Reading the source
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
-//! drives the state machine. This crate adds the public API and the threads: start with
-//! `replica.rs` and `builder/mod.rs`, and then read `node/mod.rs` and `runtime/mod.rs`.
+//! drives the state machine, and `littleraft-node` contains the lifecycle. This crate adds the public
+//! API and the threads: start with `replica.rs` and `builder/mod.rs`, and then read `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;
 pub mod error;
-
-#[cfg(feature = "internals")]
-pub mod internals;
 pub mod raw;
 pub mod request;
 pub mod status;
@@ -92,35 +89,20 @@ pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-mod bootstrap;
 mod builder;
-mod builtin;
 mod cancel;
 mod client;
-mod clock;
 mod command;
-#[cfg(feature = "internals")]
 mod export;
 mod latch;
 mod leadership;
-mod node;
-mod repair;
-mod staging;
-
 mod members;
 mod options;
-#[cfg(feature = "internals")]
+#[cfg(feature = "testing")]
 mod partition;
-mod platform;
-mod pool;
-mod random;
-#[cfg(feature = "recorder")]
-mod recorder;
 mod replica;
 mod runtime;
 mod serving;
-mod shared_status;
-mod skip;
 mod subscription;
 mod transport;
 mod witness;

@@ -34,6 +34,9 @@ pub struct Options {
     /// The total size of the applied entries that the log retains, in bytes, subject to
     /// [`retained_entries`](Self::retained_entries).
     pub retained_bytes: Option<u64>,
+    /// The size of the additional log that a leader retains for a follower that is catching up, so
+    /// that the follower needs no further snapshot. Defaults to 1 GiB.
+    pub catch_up_bytes: u64,
 
     /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
     /// [`Busy`](crate::error::ProposeError::Busy). Defaults to 64 MiB. Use the same value on all
@@ -76,6 +79,7 @@ impl Default for Options {
             snapshot_rate: engine.snapshot_rate,
             retained_entries: None,
             retained_bytes: None,
+            catch_up_bytes: engine.held_bytes_max,
             uncommitted_bytes: engine.proposals_bytes_max,
             cache_bytes: 32 << 20,
             segment_bytes: None,
@@ -101,6 +105,7 @@ impl Options {
         raft.uncommitted_bytes_max = self.uncommitted_bytes;
         raft.cache_bytes_max = self.cache_bytes;
         engine.timeout = self.timeout;
+        engine.held_bytes_max = self.catch_up_bytes;
         engine.snapshot_rate = self.snapshot_rate;
         engine.proposals_bytes_max = self.uncommitted_bytes;
         engine.digest_interval = self.digest_interval;
@@ -132,8 +137,12 @@ pub struct BootstrapOptions {
     /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
     /// replicas.
     pub witnesses: Vec<ReplicaId>,
-    /// Whether a new cluster waits for all initial members, instead of starting with a majority
-    /// after ten seconds. Enable this if a host can lose both its data directory and the member
+    /// How long a new cluster waits for all initial members before it starts with a majority. Any of
+    /// them might have the data of an existing cluster. Defaults to 10 s.
+    pub wait_for_members: Duration,
+    /// Whether a new cluster waits for all initial members indefinitely.
+    ///
+    /// Enable this if a host can lose both its data directory and the member
     /// file next to that directory. Without this option, two hosts that have lost all of this data
     /// could bootstrap a second cluster.
     pub wait_for_all: bool,
@@ -157,39 +166,11 @@ impl Default for BootstrapOptions {
         Self {
             token: String::new(),
             witnesses: Vec::new(),
+            wait_for_members: Duration::from_secs(10),
             wait_for_all: false,
             cluster_id: None,
             join_timeout: Duration::from_secs(30),
             wait_to_be_added: false,
-        }
-    }
-}
-
-/// Options for repairing lost or corrupt data. See [`Builder::healing`](crate::Builder::healing).
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct HealingOptions {
-    /// Whether the replica repairs itself. Defaults to `true`. If disabled, corruption stops the
-    /// replica, and an operator must replace it. The replica then also does not scan for
-    /// corruption, keeps no member file (see [`BootstrapOptions::wait_for_all`]), and does not
-    /// record that its cluster is a duplicate. It logs a warning at startup.
-    pub enabled: bool,
-    /// The maximum number of repairs within 24 hours. Once the limit is reached, the replica stops
-    /// instead of repairing itself again. Defaults to 3. Repeated repairs are delayed by up to a
-    /// minute.
-    pub repairs_per_day: u32,
-    /// The interval between background scans of the log and the snapshots. A scan reads at 10 MB/s,
-    /// and detects corruption before the data is needed. Defaults to a week, and `Duration::MAX`
-    /// disables scanning.
-    pub scrub_interval: Duration,
-}
-
-impl Default for HealingOptions {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            repairs_per_day: 3,
-            scrub_interval: Duration::from_secs(7 * 24 * 60 * 60),
         }
     }
 }

@@ -10,3 +10,5 @@ pub use little_raft_engine::encoding::Encoding;
 pub use little_raft_engine::raw::{
     Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager,
 };
+
+pub use crate::export::ExportedSnapshot;

@@ -6,11 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
-
-use crate::command::{EncodedCommand, encode};
-use crate::members::MemberChange;
-use crate::runtime::Runtime;
-use crate::shared_status::Status;
 use little_raft_engine::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, TransferError,
 };
@@ -23,6 +18,11 @@ use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
     ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
 };
+use little_raft_node::Status;
+
+use crate::command::{EncodedCommand, encode};
+use crate::members::MemberChange;
+use crate::runtime::Runtime;
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
 /// query would delay the heartbeats.
@@ -118,13 +118,13 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Proposes a command, and measures how long it spends in each stage.
-    #[cfg(feature = "internals")]
+    /// Proposes a command like [`propose`](Self::propose), and measures how long it spends in each
+    /// stage, for example to create tracing spans.
     pub fn propose_timed(
         &self,
         command: M::Command,
     ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
-        let stopwatch = Stopwatch::start(crate::clock::monotonic());
+        let stopwatch = Stopwatch::start(little_raft_node::clock::monotonic());
         let (answer, pending) = Responder::new();
         let waiter = Waiter::Response(answer);
         self.submit(
@@ -549,14 +549,12 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// `find` runs on the apply thread and inspects the current state machine, so a late report
     /// about a previous state machine has no effect.
-    #[cfg(feature = "internals")]
     pub fn report_corruption(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
         self.runtime().report_corruption(find);
     }
 
     /// Returns whether requests are currently rejected because of a repair. [`Status::revision`] is
     /// incremented whenever this value changes.
-    #[cfg(feature = "internals")]
     pub fn is_repairing(&self) -> bool {
         self.runtime().status.is_repairing()
     }

@@ -2,6 +2,7 @@
 
 pub use little_raft_engine::proposal::{Committed, ProposeOptions};
 pub use little_raft_engine::session::{Once, Session};
+pub use little_raft_engine::stopwatch::Stopwatch;
 
 pub use crate::leadership::Leadership;
 pub use crate::replica::Stale;

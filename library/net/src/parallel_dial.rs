@@ -10,12 +10,13 @@ use std::mem;
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use little_raft_core::Backoff;
+
 use crate::Reason;
 use crate::attempt::{Attempt, HandshakeError};
 use crate::hello::{EndpointId, HandshakeReply};
 use crate::link::Link;
 use crate::shared::Shared;
-use little_raft_core::Backoff;
 
 /// The reason why no connection was established.
 #[derive(Debug)]

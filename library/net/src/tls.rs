@@ -4,12 +4,11 @@
 //! has a [`Session`], which encrypts data written by any of its threads. The acceptor has an
 //! [`Accepted`] stream, which a single thread reads like a socket.
 
-use std::fmt;
-use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
+use std::{fmt, fs};
 
 use bytes::Bytes;
 use rustls::crypto::CryptoProvider;

@@ -3,17 +3,17 @@
 mod authority;
 mod common;
 
-use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
+
+use bytes::Bytes;
+use little_raft_net::{Caller, Options, Tls};
 
 use authority::{Authority, Issued, Side};
-use bytes::Bytes;
 use common::*;
-use little_raft_net::{Caller, Options, Tls};
 
 /// A temporary directory for certificates, which is deleted on drop.
 struct Folder(PathBuf);

@@ -3,9 +3,11 @@
 //! - [`recover`] continues a cluster from one survivor after the loss of a quorum.
 //! - [`restore`] creates a new cluster from a backup.
 //! - [`skip`] skips a poison entry.
+//! - [`inspect`] reads the identity of a replica that has not started.
 //! - [`replay`] applies exported entries to a state machine outside of a cluster.
 //! - [`record`] replays the flight recorder, to explain elections.
 
+pub mod inspect;
 pub mod record;
 pub mod recover;
 pub mod replay;

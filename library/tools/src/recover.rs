@@ -15,12 +15,12 @@ use little_raft_core::{
     Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Role,
     SnapshotMeta, Vote, Write,
 };
+use little_raft_engine::newest_membership;
+use little_raft_node::clock::now;
+use little_raft_node::random;
 use little_raft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
 
 use crate::error::RecoverError;
-use little_raft::internals::now;
-use little_raft::internals::random;
-use little_raft_engine::newest_membership;
 
 /// The options for [`recover_cluster`], which also confirm that the operator accepts data loss.
 #[derive(Clone, Debug)]

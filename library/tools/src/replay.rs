@@ -1,11 +1,9 @@
 //! Applies exported entries to a standalone state machine.
 
-use little_raft_engine::raw::Kind;
 use std::io::{self, Cursor, Read};
 
 use little_raft_core::{Entry, EntryKind, Position, SnapshotMeta};
-
-use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::{ApplierConfig, Replicated, read_with};
 
 /// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
@@ -16,7 +14,7 @@ pub struct Replay<M> {
 
 impl<M: RawStateMachine> Replay<M> {
     /// Restores a new state machine from the [exported
-    /// snapshot](little_raft::internals::ExportedSnapshot) at `position`.
+    /// snapshot](little_raft::raw::ExportedSnapshot) at `position`.
     ///
     /// # Errors
     ///

@@ -5,7 +5,6 @@
 //! from the id of any earlier cluster. The log starts at a synthetic snapshot index, so members
 //! that join later always receive a snapshot.
 
-use little_raft_engine::library_state;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -13,19 +12,17 @@ use bytes::Bytes;
 use little_raft_core::{
     Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
 };
+use little_raft_engine::error::StorageError;
+use little_raft_engine::identity::{cluster_id, token_hash};
+use little_raft_engine::raw::{LibraryState, RawStateMachine};
+use little_raft_engine::storage::{Identity, Storage, save};
+use little_raft_engine::{FullSnapshot, Sessions, Versions, library_state};
+use little_raft_node::{WalStorage, staged};
 use little_raft_wal::{OfflineWal, Options, Rewrite};
 
 use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
 use crate::replay::Replay;
-use little_raft::internals::WalStorage;
-use little_raft::internals::staged;
-use little_raft_engine::error::StorageError;
-use little_raft_engine::identity::cluster_id;
-use little_raft_engine::identity::token_hash;
-use little_raft_engine::raw::{LibraryState, RawStateMachine};
-use little_raft_engine::storage::{Identity, Storage, save};
-use little_raft_engine::{FullSnapshot, Sessions, Versions};
 
 /// The position after which the log of a restored cluster starts.
 const BEGIN: Position = Position::new(1, 1);

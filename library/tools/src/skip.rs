@@ -30,7 +30,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipMarkers;
+use little_raft_node::SkipMarkers;
 use thiserror::Error;
 
 /// An error returned by [`skip_entry`]. Nothing was changed.

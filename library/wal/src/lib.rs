@@ -56,7 +56,7 @@ pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use identity::{Bootstrap, fresh_directory_id};
 pub use maintenance::Maintainer;
 pub use reader::Reader;
-pub use real_disk::RealDisk;
+pub use real_disk::{RealDisk, drop_from_page_cache};
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use survivor::{OfflineWal, Rewrite};
 pub use verify::CorruptSegment;

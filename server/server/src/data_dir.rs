@@ -8,8 +8,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use little_raft::cluster::ReplicaId;
-use little_raft::internals::WalStorage;
-use little_raft::storage::{Identity, Storage};
+use little_raft::storage::Identity;
+use little_raft_tools::inspect;
 use little_raft_wal::{Disk, RealDisk};
 use rustix::io::Errno;
 
@@ -79,7 +79,7 @@ pub fn log_dir(data_dir: &Path) -> PathBuf {
 /// Returns the identity of the member that previously used this directory. Returns `None` if the
 /// identity is unreadable; that error is reported later, when the log is opened.
 pub(crate) fn recorded(data_dir: &Path) -> Option<Identity> {
-    let identity = WalStorage::new(log_dir(data_dir)).identity();
+    let identity = inspect::identity(&log_dir(data_dir));
     identity.ok().flatten()
 }
 

@@ -10,7 +10,6 @@ use little_raft::Replica;
 use little_raft::cluster::{MemberChange, Membership, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::RawStateMachine;
 use little_raft::request::ProposeOptions;
 use little_raft::status::{State, Status as ReplicaStatus};
@@ -20,7 +19,7 @@ use tonic::Status;
 
 use crate::barrier::ReadBarrier;
 use crate::command::command::Kind;
-use crate::command::{Caller, Command};
+use crate::command::{Caller, Command, to_unix_nanos};
 use crate::metrics::Metrics;
 use crate::status::{
     log_full, members_error_status, no_leader, rejected, stopped, timed_out, too_many_requests,

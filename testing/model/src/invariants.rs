@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use little_raft_core::{Entry, EntryKind, Position, Raft, ReplicaId, SnapshotMeta, State};
 
-use crate::disk::Disk;
-use crate::machine::Machine;
+use crate::disk::{Disk};
+use crate::machine::{Machine};
 use crate::quorum::{has_quorum, is_voter};
-use crate::reads::Reads;
+use crate::reads::{Reads};
 use crate::replica::{Effects, Replica};
 
 /// A violated invariant.

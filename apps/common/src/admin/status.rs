@@ -4,19 +4,23 @@ use std::error::Error;
 use std::io::{self, Write, stdout};
 
 use little_raft::cluster::{Member, Role};
-use little_raft::internals::Report;
+use little_raft::status::RemoteStatus;
 
-use super::target::{Target, cause};
+use super::target::{Target, cause, status};
 
 pub(super) fn print(target: &Target) -> Result<(), Box<dyn Error>> {
     let (
         client,
-        Report {
+        RemoteStatus {
             cluster, members, ..
         },
     ) = target.connect()?;
     // Send all requests first, so that they time out concurrently.
-    let requests = Vec::from_iter(members.iter().map(|member| client.report(&member.address)));
+    let requests = Vec::from_iter(
+        members
+            .iter()
+            .map(|member| status(&client, &member.address)),
+    );
     let (mut rows, mut healthy) = (Vec::new(), 0);
     for (member, request) in members.iter().zip(requests) {
         let report = match request.wait() {
@@ -48,12 +52,12 @@ pub(super) fn print(target: &Target) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn problem(report: &Report) -> Option<String> {
+fn problem(report: &RemoteStatus) -> Option<String> {
     let no_leader = report.leader.is_none().then(|| "no leader".to_owned());
     report.problem.clone().or(no_leader)
 }
 
-fn row(member: &Member, report: Option<Report>, problem: Option<String>) -> [String; 7] {
+fn row(member: &Member, report: Option<RemoteStatus>, problem: Option<String>) -> [String; 7] {
     let is_leader = report.as_ref().and_then(|report| report.leader) == Some(member.id);
     let role = if is_leader { "leader" } else { role(member) };
     let [term, committed, applied] = match report {

@@ -1,13 +1,17 @@
 //! The connection from an administrative command to its cluster.
 
 use std::error::Error;
+use std::time::Duration;
 
-use little_raft::Client;
 use little_raft::cluster::Witness;
 use little_raft::error::ClientError;
-use little_raft::internals::Report;
+use little_raft::status::RemoteStatus;
+use little_raft::{Client, Pending};
 
 use crate::tls::PeerTlsOptions;
+
+/// The time after which a replica that has not sent its status is considered unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags that select a cluster.
 #[derive(clap::Args, Clone, Debug)]
@@ -23,14 +27,14 @@ pub struct Target {
 impl Target {
     /// Returns a client, and the status of the first endpoint that has a leader, or else of any
     /// endpoint that responds. A wrong address or certificate is thus reported without retries.
-    pub(super) fn connect(&self) -> Result<(Client<Witness>, Report), Box<dyn Error>> {
+    pub(super) fn connect(&self) -> Result<(Client<Witness>, RemoteStatus), Box<dyn Error>> {
         let client = match self.tls.transport() {
             Some(tls) => Client::with_tls(&self.endpoints, tls),
             None => Client::new(&self.endpoints),
         };
         let (mut leaderless, mut errors) = (None, Vec::new());
         for address in &self.endpoints {
-            match client.report(address).wait() {
+            match status(&client, address).wait() {
                 Ok(report) if report.leader.is_some() => return Ok((client, report)),
                 Ok(report) => leaderless = Some(report),
                 Err(error) => errors.push(format!("{address}: {}", cause(error))),
@@ -45,6 +49,13 @@ impl Target {
         };
         Ok((client, leaderless.ok_or_else(unreachable)?))
     }
+}
+
+pub(super) fn status(
+    client: &Client<Witness>,
+    address: &str,
+) -> Pending<RemoteStatus, ClientError> {
+    client.clone().timeout(STATUS_TIMEOUT).status(address)
 }
 
 /// Describes why a status request failed. Its outcome is irrelevant, because it changes nothing.

@@ -11,8 +11,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft::Builder;
-use little_raft::internals::{Backoff, InitialMember};
+use little_raft::cluster::InitialMember;
 use little_raft::raw::RawStateMachine;
+use little_raft_core::Backoff;
 use little_raft_tools::restore::Restoration;
 
 use self::agreement::Participant;

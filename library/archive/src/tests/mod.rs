@@ -22,10 +22,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use little_raft::cluster::{Codec, MemoryCluster};
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
+use little_raft_engine::context::to_unix_nanos;
 
 use self::store::FaultyStore;
 use crate::time::system_time;

@@ -1,7 +1,7 @@
 //! Entries that the cluster skips after they were archived.
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipMarkers;
+use little_raft_node::SkipMarkers;
 use little_raft_tools::skip::skip_entry;
 
 use super::*;

@@ -19,9 +19,9 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use little_raft::Replica;
-use little_raft::internals::Backoff;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
+use little_raft_core::Backoff;
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::Monitor;

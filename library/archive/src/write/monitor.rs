@@ -4,14 +4,13 @@
 //! that is configured with a different archive URL, with no URL, or with a path that refers to
 //! another file system.
 
-use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use little_raft::Replica;
-use little_raft::internals::Backoff;
 use little_raft::raw::RawStateMachine;
+use little_raft_core::Backoff;
 
 use super::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};
@@ -21,8 +20,7 @@ use crate::catalog::parsed;
 use crate::error::Result;
 use crate::names::{SegmentName, TimelineId};
 use crate::segment::ChainEnd;
-use crate::time::cluster_time;
-use crate::time::{Utc, system_time};
+use crate::time::{Utc, cluster_time, system_time};
 
 /// The interval at which an idle follower reads the store, to detect expired credentials.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);

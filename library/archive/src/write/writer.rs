@@ -11,9 +11,9 @@ use std::thread;
 use std::time::Instant;
 
 use little_raft::error::ReadError;
-use little_raft::internals::SkipCommand;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Codec, Entry, EntryKind};
+use little_raft_engine::SkipCommand;
 
 use super::maintenance::Maintenance;
 use super::snapshots::Snapshots;
@@ -22,8 +22,7 @@ use super::{Job, POLL_INTERVAL};
 use crate::clock::{ClockSample, SampleFilter};
 use crate::error::{ArchiveError, Result};
 use crate::segment::{ChainEnd, Segment};
-use crate::time::cluster_time;
-use crate::time::{Utc, duration_nanos, system_time};
+use crate::time::{Utc, cluster_time, duration_nanos, system_time};
 use crate::timeline::Timeline;
 
 /// The size limit of the entries in a segment, which a single entry may exceed.

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::peer::{identity, message};
 use bytes::Bytes;
 use little_raft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
@@ -14,6 +13,8 @@ use little_raft_core::{
     Codec, Config, Entry, EntryKind, Fetch, Input, Member, Membership, Message, Now, Position,
     Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
+
+use crate::peer::{identity, message};
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -5,7 +5,6 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::peer::{identity, message};
 use bytes::Bytes;
 use little_raft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
@@ -15,6 +14,8 @@ use little_raft_core::{
     Apply, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now, Outputs,
     Position, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
+
+use crate::peer::{identity, message};
 
 fn config(id: u64) -> Config {
     let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();

@@ -1,13 +1,14 @@
 //! Tests that failed operations are retried later, because an immediate retry would probably fail
 //! again.
 
-use crate::peer::{identity, message};
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
 use little_raft_core::{
     Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position, Proposal,
     Raft, Restored, SnapshotMeta, State,
 };
+
+use crate::peer::{identity, message};
 
 const LAST: u64 = 30;
 

@@ -1,7 +1,6 @@
 //! Applies committed entries to the state machine, in order and in batches. Applying entries does
 //! not block heartbeats.
 
-use crate::raw::Kind;
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::ops::RangeInclusive;
@@ -22,7 +21,7 @@ use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
 use crate::machine::versions::Versions;
 use crate::pending::Responder;
-use crate::raw::RawStateMachine;
+use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{ProposalResult, Waiter};
 use crate::requests::reads::ReadTask;
 use crate::snapshots::snapshot_sender::SnapshotRead;

@@ -1,7 +1,6 @@
 //! Builds a replica's components from its storage and state machine, for both the runtime and the
 //! simulator.
 
-use crate::raw::Kind;
 use std::sync::Arc;
 
 use little_raft_core::{Config, Identity, Now};
@@ -13,7 +12,7 @@ use crate::error::StartError;
 use crate::log_writer::LogWriter;
 use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
-use crate::raw::RawStateMachine;
+use crate::raw::{Kind, RawStateMachine};
 use crate::scrubber::Scrubber;
 use crate::snapshots::files::FileWorker;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};

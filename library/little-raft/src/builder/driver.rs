@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 
 use little_raft_engine::error::{StartError, StopReason};
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_node::{Corruption, HealError, Node, Step};
 
 use super::host::{Factory, RealHost};
 use super::{Builder, command_bytes_max};
-use crate::node::{Node, Step};
-use crate::repair::{Corruption, HealError};
 use crate::replica::Replica;
 use crate::runtime::panicked;
 use crate::transport::Inbox;

@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::Builder;
-use crate::options::HealingOptions;
-use crate::repair::Healing;
-
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_node::{Healing, HealingOptions};
+
+use super::Builder;
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
@@ -43,22 +42,30 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
+    /// Calls `hook` before each repair, once the state machine has been dropped. The hook may block
+    /// until all other code has closed the state's files.
+    pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
+        self.before_repair = Some(Box::new(hook));
+        self
+    }
+
     /// Returns the paths and settings for repairs, which require the built-in storage.
     pub(super) fn plan_healing(&self) -> Option<Healing> {
         if !self.healing_options.enabled || self.has_custom_storage {
             return None;
         }
         let (dir, state) = self.member_paths();
-        let healing = state.into_iter().fold(Healing::new(dir), Healing::state);
-        let version = self.release.clone().unwrap_or(M::VERSION.to_string());
-        let mut healing = healing
-            .replica(self.id)
-            .log_dir(self.chosen_data_dir())
-            .version(version)
-            .options(self.healing_options.clone());
-        healing.addresses = self.plan_bootstrap().addresses;
-        healing.waits_for_all = self.bootstrap.wait_for_all;
-        Some(healing)
+        let options = self.healing_options.clone();
+        Some(Healing {
+            replica: Some(self.id),
+            log_dir: self.chosen_data_dir(),
+            state,
+            addresses: self.plan_bootstrap().addresses,
+            version: options.release.clone().unwrap_or(M::VERSION.to_string()),
+            options,
+            waits_for_all: self.bootstrap.wait_for_all,
+            ..Healing::new(dir)
+        })
     }
 
     /// Returns the directory that contains all of the member's data, and the paths of its state.

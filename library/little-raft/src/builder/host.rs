@@ -1,4 +1,4 @@
-//! The real disk, clock and peers of a [`Node`](crate::node::Node).
+//! The real disk, clock and peers of a [`Node`](little_raft_node::Node).
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,17 +10,15 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
+use little_raft_node::{
+    Bootstrap, Host, MemberFileWriter, PeerReply, Peers, Settings, SkipMarkers, WalStorage, clock,
+    random,
+};
 
 use super::Builder;
-use crate::bootstrap::{Bootstrap, Settings, join};
-use crate::builtin::WalStorage;
-use crate::client::request::{JoinRequest, PeerReply};
-use crate::clock;
-use crate::node::Host;
-use crate::random::random;
-use crate::repair::{MemberFileWriter, Peers, RemotePeers};
+use crate::client::request::JoinRequest;
+use crate::client::{RemotePeers, join};
 use crate::runtime::{Background, Runtime};
-use crate::skip::SkipMarkers;
 
 /// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
@@ -116,9 +114,6 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
         let message_bytes_max = self.peers.0.cluster.max_message_bytes() / 2;
         config.message_bytes_max = config.message_bytes_max.min(message_bytes_max);
-        if let Some(adjust) = &settings.adjust {
-            adjust(&mut config);
-        }
         let (mut engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
         if settings.record_writer().is_some() {
             engine.record(self.now());
@@ -172,6 +167,7 @@ impl<M: RawStateMachine> Builder<M> {
                 initial_members: (!self.joins).then(|| self.members.clone()),
             },
             members: self.members.clone(),
+            wait_for_members: self.bootstrap.wait_for_members,
             advertised: self.address.clone(),
             addresses,
             is_self_healing: self.healing_options.enabled,

@@ -1,5 +1,5 @@
-//! Inspects an initial member before it starts, so that the archive can decide whether to restore
-//! its data.
+//! Inspects an initial member before it starts, so that an application can decide whether to
+//! restore a backup.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,11 +9,10 @@ use std::path::{Path, PathBuf};
 use little_raft_core::{Member, ReplicaId};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::Storage;
+use little_raft_node::{DAMAGED, WalStorage};
 
 use super::Builder;
-use crate::bootstrap::is_token_of;
-use crate::builtin::WalStorage;
-use crate::repair::{DAMAGED, RemotePeers};
+use crate::client::RemotePeers;
 
 /// A replica that is configured to bootstrap a cluster, and has not started yet.
 pub struct InitialMember {
@@ -69,11 +68,13 @@ impl InitialMember {
 
     /// Returns whether a reachable peer with the same token has, or has had, a leader.
     pub fn finds_cluster(&self) -> bool {
-        let peers = self.peers.probe(&self.addresses, RemotePeers::SLOW_PROBE);
+        let peers = self
+            .peers
+            .probe(&self.addresses, little_raft_node::SLOW_PROBE);
         let mut started = peers
             .iter()
             .filter(|peer| peer.has_leader || peer.instance.is_some());
-        started.any(|peer| is_token_of(peer.cluster, &self.token, &peers))
+        started.any(|peer| little_raft_node::is_token_of(peer.cluster, &self.token, &peers))
     }
 }
 

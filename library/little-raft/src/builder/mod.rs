@@ -7,7 +7,6 @@ mod checks;
 mod driver;
 mod healing;
 mod host;
-#[cfg(feature = "internals")]
 pub(crate) mod initial_member;
 mod state_dir;
 
@@ -16,31 +15,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Config, Member, Message, ReplicaId, Timing};
+use little_raft_core::{Member, Message, ReplicaId, Timing};
+use little_raft_engine::EngineConfig;
+use little_raft_engine::error::{StartError, StorageError};
+use little_raft_engine::event::{Event, Listener, Observer};
+use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
+use little_raft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
+#[cfg(feature = "recorder")]
+use little_raft_node::recorder::RecordFiles;
+use little_raft_node::{ForeignPeers, Healing, HealingOptions, SharedStatus};
 
 use self::driver::Driver;
 use self::state_dir::Layout;
-use crate::bootstrap::ForeignPeers;
 use crate::cancel::Cancellation;
-use crate::options::{BootstrapOptions, HealingOptions, Options};
-#[cfg(feature = "internals")]
+use crate::client::RemotePeers;
+use crate::options::{BootstrapOptions, Options};
+#[cfg(feature = "testing")]
 use crate::partition::Partition;
-#[cfg(feature = "recorder")]
-use crate::recorder::RecordFiles;
-use crate::repair::{Healing, RemotePeers};
 use crate::replica::Replica;
 use crate::runtime::{RecordWriter, Runtime, RuntimeSettings};
-use crate::shared_status::SharedStatus;
 use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
-use little_raft_engine::error::{StartError, StorageError};
-use little_raft_engine::event::{Event, Listener, Observer};
-
-use little_raft_engine::EngineConfig;
-use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
-use little_raft_engine::storage::Storage;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Returns a builder for the replica with the given id, which must be nonzero and unique within
@@ -72,10 +69,6 @@ pub struct Builder<M> {
     /// The repair settings, derived from the other fields at startup.
     healing: Option<Healing>,
     layout: Option<Layout>,
-    /// The release of the binary. If it is set, a diverged state is repaired only if a majority of
-    /// the members run the same release. If it is not set, the versions of the members' state
-    /// machines are compared instead.
-    release: Option<String>,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     /// Set when a stop is requested, which interrupts a repair.
     stopping: Cancellation,
@@ -89,10 +82,9 @@ pub struct Builder<M> {
     storage: Option<Box<dyn Storage>>,
     has_custom_storage: bool,
     cluster: Option<Arc<dyn Cluster>>,
-    #[cfg(feature = "internals")]
+    #[cfg(feature = "testing")]
     partition: Partition,
     listener: Option<Listener>,
-    adjust: Option<Box<dyn Fn(&mut Config) + Send>>,
     machine: PhantomData<fn(M)>,
 }
 
@@ -113,7 +105,6 @@ impl<M: RawStateMachine> Builder<M> {
             healing_options: HealingOptions::default(),
             healing: None,
             layout: None,
-            release: None,
             before_repair: None,
             stopping: Cancellation::default(),
             foreign_peers: ForeignPeers::default(),
@@ -125,10 +116,9 @@ impl<M: RawStateMachine> Builder<M> {
             storage: None,
             has_custom_storage: false,
             cluster: None,
-            #[cfg(feature = "internals")]
+            #[cfg(feature = "testing")]
             partition: Partition::default(),
             listener: None,
-            adjust: None,
             machine: PhantomData,
         }
     }
@@ -409,7 +399,7 @@ impl<M: RawStateMachine> Builder<M> {
             chunk_bytes: self.chunk_bytes(message_bytes_max),
             stopping: self.stopping.clone(),
             bootstrap: self.plan_bootstrap(),
-            #[cfg(feature = "internals")]
+            #[cfg(feature = "testing")]
             partition: self.partition.clone(),
         };
         let observer = Observer::new(self.id, self.listener.clone());
@@ -464,10 +454,11 @@ impl Builder<Witness> {
     }
 }
 
-/// Hooks for this project's own binaries and tests.
-#[cfg(feature = "internals")]
+/// Methods for tests, which require the `testing` feature.
+#[cfg(feature = "testing")]
 impl<M: RawStateMachine> Builder<M> {
-    /// Starts the replica with a state machine of any kind, such as the simulator's wrappers.
+    /// Starts the replica with a state machine of any kind, without creating a state directory. Use
+    /// it for a durable state machine whose disk is simulated.
     ///
     /// # Errors
     /// Returns the same errors as [`start`](Self::start).
@@ -478,50 +469,9 @@ impl<M: RawStateMachine> Builder<M> {
         self.launch(move |_| Ok(factory()))
     }
 
-    /// Uses `dir` as the member's top-level directory, which contains [`data_dir`](Self::data_dir).
-    ///
-    /// The factory receives `dir` itself, which the library does not create. A repair of the state
-    /// moves the paths in `state` aside, in the given order.
-    pub fn layout(
-        mut self,
-        dir: impl Into<PathBuf>,
-        state: impl IntoIterator<Item = PathBuf>,
-    ) -> Self {
-        let (dir, state) = (dir.into(), state.into_iter().collect());
-        self.layout = Some(Layout { dir, state });
-        self
-    }
-
-    /// Discards a diverged state only if a majority runs this release of the binary. By default,
-    /// the state machine's [`VERSION`](RawStateMachine::VERSION) is compared instead.
-    pub fn release(mut self, release: impl Into<String>) -> Self {
-        self.release = Some(release.into());
-        self
-    }
-
-    /// Calls `hook` before each repair, once the state machine has been dropped. The hook may block
-    /// until all other code has closed the state's files.
-    pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
-        self.before_repair = Some(Box::new(hook));
-        self
-    }
-
     /// Routes the replica's messages through `partition`, so that a test can disconnect it.
     pub fn partition(mut self, partition: &Partition) -> Self {
         self.partition = partition.clone();
-        self
-    }
-
-    /// Limits the size of the log that is retained for a follower that is catching up. Defaults to
-    /// 1 GiB.
-    pub fn held_log_max(mut self, bytes: u64) -> Self {
-        self.engine.held_bytes_max = bytes;
-        self
-    }
-
-    /// Modifies the configuration of the Raft core.
-    pub fn adjust(mut self, adjust: impl Fn(&mut Config) + Send + 'static) -> Self {
-        self.adjust = Some(Box::new(adjust));
         self
     }
 }

@@ -18,6 +18,22 @@ pub(super) struct Layout {
 }
 
 impl<M: RawStateMachine> Builder<M> {
+    /// Lets a durable state machine share the directory `dir` with the log and with other files of
+    /// the application. [`data_dir`](Self::data_dir) must be a subdirectory of `dir`.
+    ///
+    /// The state machine is opened in `dir` itself, which the library does not create. A repair of
+    /// the state moves only the paths in `state` aside, in the given order. The member file is next
+    /// to `dir`.
+    pub fn layout(
+        mut self,
+        dir: impl Into<PathBuf>,
+        state: impl IntoIterator<Item = PathBuf>,
+    ) -> Self {
+        let (dir, state) = (dir.into(), state.into_iter().collect());
+        self.layout = Some(Layout { dir, state });
+        self
+    }
+
     /// Returns the directory that the factory receives.
     pub(super) fn state_dir(&self) -> PathBuf {
         match &self.layout {

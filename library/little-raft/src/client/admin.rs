@@ -1,4 +1,4 @@
-//! Administrative requests for this project's own binaries (feature `internals`).
+//! Administrative requests of a client.
 
 use std::time::Duration;
 
@@ -9,19 +9,17 @@ use little_raft_engine::raw::RawStateMachine;
 
 use super::Client;
 use super::blocking::read;
-use super::request::{Report, Request};
+use super::request::{RemoteStatus, Request};
 use crate::members::MemberChange;
-
-/// The time after which a replica that has not sent its report is considered unreachable.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl<M: RawStateMachine> Client<M> {
     /// Returns the status of the replica at `address`, which does not require a quorum.
     ///
     /// # Errors
-    /// Returns an error if the replica does not respond. The request is not retried.
-    pub fn report(&self, address: &str) -> Pending<Report, ClientError> {
-        self.call_at(address, Request::Report, REPORT_TIMEOUT)
+    /// Returns an error if the replica does not respond within the [timeout](Self::timeout). The
+    /// request is not retried.
+    pub fn status(&self, address: &str) -> Pending<RemoteStatus, ClientError> {
+        self.call_at(address, Request::Report, self.timeout)
     }
 
     /// Transfers leadership from the replica at `address`, and returns the id of the new leader.

@@ -1,10 +1,11 @@
 //! The client side of requests: [`Client`], and the blocking calls that it shares with joining and
 //! repair. The replica's side is in `serving/mod.rs`.
 
-#[cfg(feature = "internals")]
 mod admin;
 pub(crate) mod blocking;
+mod join;
 mod members;
+mod repair;
 pub(crate) mod request;
 pub(crate) mod router;
 mod session;
@@ -21,13 +22,15 @@ use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 #[cfg(feature = "tls")]
 use little_raft_net::Tls;
+use little_raft_node::pool::{Pool, SubmitError};
 
 pub(crate) use self::blocking::BlockingClient;
 use self::blocking::{after, read};
+pub(crate) use self::join::join;
+pub(crate) use self::repair::RemotePeers;
 use self::request::Request;
 use crate::command::encode;
 use crate::members::MemberChange;
-use crate::pool::{Pool, SubmitError};
 #[cfg(feature = "net")]
 use crate::transport::TcpCluster;
 use crate::transport::{Cluster, Requester};

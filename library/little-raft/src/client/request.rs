@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Change, Codec, InstanceId, Member, Membership, Position, ReplicaId, Timing, codec_enum,
-    codec_struct,
+    Change, Codec, InstanceId, Member, ReplicaId, Timing, codec_enum, codec_struct,
 };
+use little_raft_engine::identity::token_hash;
+use little_raft_engine::session::Once;
+use little_raft_node::Demotion;
 use thiserror::Error;
 
-use little_raft_engine::session::Once;
-
 use crate::command::EncodedCommand;
-use crate::shared_status::Status;
 
 /// A request to a replica. The response is either a [`Failure`] or the result described for each
 /// variant.
@@ -32,7 +31,7 @@ pub(crate) enum Request {
     Change { changes: Vec<Change>, version: u64 },
     /// Demotes a member to learner, so that the member can discard its corrupt data.
     Demote(Demotion),
-    /// Returns a [`PeerReply`].
+    /// Returns a `PeerReply`.
     PeerInfo,
     /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
     /// request starts a new download of a snapshot that covers that index.
@@ -43,7 +42,7 @@ pub(crate) enum Request {
     },
     /// Adds a new replica, and returns the cluster id once the replica is a member.
     Join(JoinRequest),
-    /// Returns a [`Report`].
+    /// Returns a [`RemoteStatus`].
     Report,
     /// Transfers leadership from this replica to another, and returns the id of the new leader.
     Transfer(ReplicaId),
@@ -54,45 +53,6 @@ impl Request {
     pub(crate) fn encode_with(&self, timeout: Duration, instance: Option<InstanceId>) -> Bytes {
         (timeout, instance, self.clone()).to_bytes()
     }
-}
-
-/// A running replica's description of itself and its cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerReply {
-    /// The cluster id.
-    pub cluster: u64,
-    /// The committed instance id.
-    pub instance: Option<InstanceId>,
-    /// The token hash of the peer's cluster, or else of its settings. It is `None` if the peer
-    /// is joining without a token.
-    pub token_hash: Option<u64>,
-    /// Whether the peer has a leader.
-    pub has_leader: bool,
-    /// The members.
-    pub members: Vec<Member>,
-    /// The version of the peer's state machine.
-    pub version: String,
-    /// The index of the last entry that the peer has applied.
-    pub applied: u64,
-}
-
-impl PeerReply {
-    /// Describes the replica that has this status and this version of the state machine.
-    pub fn new(status: &Status, version: String) -> Self {
-        Self {
-            cluster: status.cluster_id,
-            instance: status.instance,
-            token_hash: status.token_hash,
-            has_leader: status.leader.is_some(),
-            members: status.members.to_vec(),
-            version,
-            applied: status.applied,
-        }
-    }
-}
-
-codec_struct! {
-    PeerReply { cluster, instance, token_hash, members, version, has_leader, applied }
 }
 
 /// A replica that requests to be added.
@@ -109,32 +69,11 @@ pub(crate) struct JoinRequest {
     pub(crate) token_hash: Option<u64>,
 }
 
-/// A stopped member's request to be demoted to learner.
+/// A summary of a replica's [`Status`](crate::status::Status), returned by
+/// [`Client::status`](crate::Client::status).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Demotion {
-    /// The id of the member's cluster.
-    pub cluster: u64,
-    /// The id of the member.
-    pub id: ReplicaId,
-    /// The instance id in the member's member file.
-    pub instance: Option<InstanceId>,
-    /// The position of the member's last intact log entry.
-    pub last: Position,
-}
-
-impl Demotion {
-    /// Returns whether the request was sent to the instance with this committed membership. If not,
-    /// the member may have the only remaining copy of another cluster's data.
-    ///
-    /// The member's directory need not be the bound one, because an old volume may have returned.
-    pub fn is_for(&self, members: &Membership) -> bool {
-        self.instance.is_none() || self.instance == members.instance
-    }
-}
-
-/// A summary of a replica's [`Status`](crate::status::Status), for administrative tools.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+#[non_exhaustive]
+pub struct RemoteStatus {
     /// The id of the cluster.
     pub cluster: u64,
     /// The id of the replica.
@@ -154,12 +93,21 @@ pub struct Report {
     /// A description of a repair or a promotion in progress, or of an error in applying or in
     /// taking snapshots.
     pub problem: Option<String>,
+    pub(crate) token_hash: Option<u64>,
+}
+
+impl RemoteStatus {
+    /// Returns whether the replica's cluster has this
+    /// [token](crate::config::BootstrapOptions::token), or `None` if the replica is joining and has
+    /// not received one.
+    pub fn has_token(&self, token: &str) -> Option<bool> {
+        Some(self.token_hash? == token_hash(token))
+    }
 }
 
 codec_struct! {
-    Demotion { cluster, id, instance, last }
     JoinRequest { cluster, id, address, witness, version, token_hash }
-    Report { cluster, id, leader, term, committed, applied, members, timing, problem }
+    RemoteStatus { cluster, id, leader, term, committed, applied, members, timing, problem, token_hash }
 }
 
 /// The reason why a request failed. The strings are human-readable.

@@ -81,7 +81,6 @@ impl Router {
     }
 
     /// Makes one attempt at a request for one specific replica.
-    #[cfg(feature = "internals")]
     pub(super) fn call_at(
         &self,
         address: &str,

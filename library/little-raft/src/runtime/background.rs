@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, FileWork, FileWorker, RecordingChunk, Scrubber};
+use little_raft_node::pool::{self, Pool};
+use little_raft_node::{Job, MemberFileWriter, NodeInput, clock};
+use little_raft_wal::drop_from_page_cache;
 
 use super::stop::lock;
 use super::{RecordWriter, Runtime};
-use crate::clock;
-use crate::node::{Job, NodeInput};
-use crate::platform::drop_from_page_cache;
-use crate::pool::Pool;
-use crate::repair::{MemberFileWriter, RemotePeers};
+use crate::client::RemotePeers;
 
 /// The number of bytes that a scan reads between two pauses, which limits it to 10 MB/s.
 const SCAN_BYTES: usize = 1_000_000;
@@ -108,7 +107,7 @@ impl<M: RawStateMachine> Background<M> {
         }
     }
 
-    fn guarded(&self, body: impl FnOnce(&Runtime<M>, &State) + Send + 'static) -> crate::pool::Job {
+    fn guarded(&self, body: impl FnOnce(&Runtime<M>, &State) + Send + 'static) -> pool::Job {
         let (runtime, state) = (self.runtime.clone(), self.state.clone());
         Box::new(move || runtime.guard(|| body(&runtime, &state)))
     }
@@ -124,7 +123,7 @@ impl State {
             }
             (Job::CheckCluster, Some(writer)) => {
                 let (writer, bootstrap) = (lock(writer), &runtime.settings.bootstrap);
-                let probe = |to: &_| peers.probe(to, RemotePeers::SLOW_PROBE);
+                let probe = |to: &_| peers.probe(to, little_raft_node::SLOW_PROBE);
                 let finding = bootstrap.check_cluster(&writer, &status.get(), probe);
                 finding.into_iter().for_each(|input| runtime.push(input));
                 status.get().last > 0

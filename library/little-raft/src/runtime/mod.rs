@@ -38,6 +38,16 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use little_raft_core::{Entry, ReplicaId};
+use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
+use little_raft_engine::pending::{Pending, Responder};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{
+    Applier, ApplyWork, EngineInput, LogWork, RecordingChunk, Unavailable, Workers,
+};
+use little_raft_node::pool::Pool;
+use little_raft_node::{
+    Bootstrap, Healing, MemberFileWriter, NodeInput, SharedStatus, SkipMarkers, clock,
+};
 
 pub(crate) use self::background::Background;
 use self::pause::Blocked;
@@ -45,22 +55,10 @@ use self::queue::{Limits, Queue, Rejected};
 use self::read_snapshot::Downloads;
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
-use crate::bootstrap::Bootstrap;
 use crate::cancel::Cancellation;
-use crate::clock;
+use crate::client::RemotePeers;
 use crate::latch::Latch;
-use crate::node::NodeInput;
-use crate::pool::Pool;
-use crate::repair::{Healing, MemberFileWriter, RemotePeers};
-use crate::shared_status::SharedStatus;
-use crate::skip::SkipMarkers;
 use crate::transport::Cluster;
-use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
-use little_raft_engine::pending::{Pending, Responder};
-use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{
-    Applier, ApplyWork, EngineInput, LogWork, RecordingChunk, Unavailable, Workers,
-};
 
 /// The settings of a runtime, and the state that it shares with the startup code.
 pub(crate) struct RuntimeSettings {
@@ -71,7 +69,7 @@ pub(crate) struct RuntimeSettings {
     /// Set when a stop is requested.
     pub(crate) stopping: Cancellation,
     pub(crate) bootstrap: Bootstrap,
-    #[cfg(feature = "internals")]
+    #[cfg(feature = "testing")]
     pub(crate) partition: crate::partition::Partition,
 }
 

@@ -80,9 +80,9 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     fn is_partitioned(&self) -> bool {
-        #[cfg(feature = "internals")]
+        #[cfg(feature = "testing")]
         return self.settings.partition.is_cut_off();
-        #[cfg(not(feature = "internals"))]
+        #[cfg(not(feature = "testing"))]
         return false;
     }
 }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::{Backoff, Input};
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{EngineInput, Pause, is_disk_full};
+use little_raft_node::ApplyError;
 
 use super::Runtime;
 use super::stop::lock;
-use crate::shared_status::ApplyError;
-use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, Pause, is_disk_full};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -68,11 +68,7 @@ impl<M: RawStateMachine> Pause for ApplyPause<M> {
     fn wait(&mut self, index: u64, error: &io::Error) -> bool {
         let runtime = &self.runtime;
         let is_disk_full = is_disk_full(error);
-        let error = ApplyError {
-            index,
-            kind: error.kind(),
-            message: error.to_string().into(),
-        };
+        let error = ApplyError::new(index, error);
         if !std::mem::replace(&mut self.is_paused, true) {
             runtime.warn(error.to_string());
         }

@@ -8,10 +8,9 @@ use std::time::Duration;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{ApplyWork, Engine, EngineOutputs};
+use little_raft_node::{Job, Node, NodeInput, Running, clock};
 
 use super::{Background, Runtime};
-use crate::clock;
-use crate::node::{Job, Node, NodeInput, Running};
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Runs the node's engine until it stops, and then completes its requests and joins its workers.

@@ -16,10 +16,10 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{
     ChunkReader, ChunkWriter, EngineInput, SnapshotRead, Source, SourceRequest,
 };
+use little_raft_node::random;
 
 use super::Runtime;
 use super::stop::lock;
-use crate::random::random;
 
 /// The time after which a download is abandoned if its next chunk is not requested.
 const DOWNLOAD_IDLE_MAX: Duration = Duration::from_secs(60);

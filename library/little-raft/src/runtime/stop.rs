@@ -7,19 +7,18 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use little_raft_engine::ApplyWork;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::pending::{self, Pending};
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_node::NodeInput;
 
 use super::Runtime;
-use crate::node::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts a graceful shutdown or interrupts the repair. Resolves once all resources are
@@ -65,7 +64,6 @@ impl<M: RawStateMachine> Runtime<M> {
     }
 
     /// Stops the engine if `find` reports corruption in the current state machine.
-    #[cfg(feature = "internals")]
     pub(crate) fn report_corruption(
         self: &Arc<Self>,
         find: impl FnOnce(&M) -> Option<String> + Send + 'static,

@@ -7,13 +7,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Input, SnapshotMeta};
-
-use super::pause::ApplyPause;
-use super::stop::panicked;
-use super::{Runtime, SharedCluster};
-use crate::clock;
-use crate::platform::coarse_uptime;
-use crate::skip::{PoisonEntries, SkipMarkers, SkipStep, TRACE_FILE};
 use little_raft_engine::error::{StopReason, StorageError};
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::RawStateMachine;
@@ -22,6 +15,12 @@ use little_raft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
     SnapshotJob,
 };
+use little_raft_node::clock::coarse_uptime;
+use little_raft_node::{PoisonEntries, SkipMarkers, SkipStep, TRACE_FILE, clock};
+
+use super::pause::ApplyPause;
+use super::stop::panicked;
+use super::{Runtime, SharedCluster};
 
 /// The delay before a write to a full disk is retried.
 const RETRY_FULL: Duration = Duration::from_millis(200);

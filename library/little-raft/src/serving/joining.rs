@@ -17,7 +17,7 @@ pub(super) fn add<M: RawStateMachine>(
     joiner: JoinRequest,
 ) -> Option<Reply> {
     let status = replica()?.status();
-    let cluster_id = status.cluster_id;
+    let (cluster_id, membership) = (status.cluster_id, status.membership());
     if let Some(wanted) = joiner.cluster.filter(|&wanted| wanted != cluster_id) {
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Rejected(text)));
@@ -32,11 +32,11 @@ pub(super) fn add<M: RawStateMachine>(
         witness: joiner.witness,
         ..Member::voter(joiner.id, joiner.address)
     };
-    if joiner.token_hash.is_some() && status.instance.is_none() {
+    if joiner.token_hash.is_some() && membership.instance.is_none() {
         let text = "the replica has not received the cluster token yet";
         return Some(Err(Failure::Transient(text.into())));
     }
-    if joiner.token_hash.is_some() && joiner.token_hash != status.token_hash {
+    if joiner.token_hash.is_some() && joiner.token_hash != membership.token_hash {
         let accepted = accept_other_token(replica, &member)?;
         return Some(accepted.map(|()| cluster_id.to_bytes()));
     }

@@ -2,23 +2,22 @@
 
 mod joining;
 
-use little_raft_engine::raw::Kind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::client::request::PeerReply;
 use bytes::Bytes;
 use little_raft_core::{Change, ChangeError, Codec, Membership, ReplicaId, Role};
-
-use crate::client::request::{Demotion, Failure, Report, Request};
-use crate::members::MemberChange;
-use crate::replica::Replica;
-use crate::runtime::Runtime;
 use little_raft_engine::callback::read_only;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError, TransferError};
 use little_raft_engine::proposal::ProposeOptions;
-use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::{Responder, Waiter};
+use little_raft_node::{Demotion, PeerReply, Status};
+
+use crate::client::request::{Failure, RemoteStatus, Request};
+use crate::members::MemberChange;
+use crate::replica::Replica;
+use crate::runtime::Runtime;
 
 type Reply = Result<Bytes, Failure>;
 
@@ -189,6 +188,7 @@ fn peer_info<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
 
 fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
+    let membership = status.membership();
     let repair = status.repair.filter(|repair| repair.ended.is_none());
     let repair = repair.map(|repair| format!("repairing: {}", repair.cause));
     let snapshots = status
@@ -198,7 +198,8 @@ fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let stays_learner =
         own.is_some_and(|it| it.next_role == Some(Role::Learner) && !it.promote_when_caught_up);
     let promotion = (!status.is_voter && !stays_learner).then(|| "not a voter yet".into());
-    let report = Report {
+    let report = RemoteStatus {
+        token_hash: membership.token_hash,
         cluster: status.cluster_id,
         id: status.id,
         leader: status.leader,
@@ -224,7 +225,7 @@ fn addresses<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
         .iter()
         .map(|member| member.address.clone())
         .collect();
-    (status.instance, addresses).to_bytes()
+    (status.membership().instance, addresses).to_bytes()
 }
 
 /// Returns the committed membership. The replica's latest membership is not used, because it may
@@ -242,9 +243,8 @@ fn members<M: RawStateMachine>(
         now.committed >= known.last.min(now.last) || now.term != known.term
     });
     let now = committed.wait_timeout(time).ok().and_then(Result::ok);
-    let is_known = |now: &crate::shared_status::Status| {
-        (now.term, now.members_version) == (known.term, known.members_version)
-    };
+    let is_known =
+        |now: &Status| (now.term, now.members_version) == (known.term, known.members_version);
     Some(match now.filter(is_known) {
         Some(now) => Ok(now.membership()),
         None => Err(Failure::Transient(

@@ -19,6 +19,7 @@ mod upgrade;
 
 use thiserror::Error;
 
+pub use crate::partition::Partition;
 pub use cluster::cluster;
 pub use state_machine::state_machine;
 pub use storage::storage;
@@ -33,6 +34,14 @@ pub struct Violation {
     pub requirement: &'static str,
     /// The observed behavior that violates the requirement.
     pub found: String,
+}
+
+/// Returns a client for the requests of a repair, for this project's own tests.
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub fn remote_peers() -> impl little_raft_node::Peers {
+    let tcp = crate::transport::TcpCluster::new(Vec::new(), None);
+    crate::client::RemotePeers(crate::transport::Requester::new(tcp))
 }
 
 /// Returns an error unless the requirement holds.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use little_raft_core::Message;
 use little_raft_net::{ConnectionPool, Handler, Options, Reason, Rejection, Side, Tcp, Tls};
+use little_raft_node::pool::Pool;
 
 use super::{Cluster, Inbox, Reply};
-use crate::pool::Pool;
 
 /// The maximum number of concurrent requests, each of which blocks a thread.
 const REQUESTS_MAX: usize = 256;

@@ -54,14 +54,11 @@ impl TestCluster {
             })
             // Retain no log for lagging followers. Otherwise, a new leader would assume that the
             // lagging replica is reachable and postpone compaction.
-            .held_log_max(0)
+            .options(|options| options.catch_up_bytes = 0)
             .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
-            .adjust(|config| {
-                config.message_bytes_max = 128 << 10;
-                config.cache_bytes_max = 1 << 20;
-                // The straggler starts last.
-                config.bootstrap_wait = Duration::ZERO;
-            });
+            .options(|options| options.cache_bytes = 1 << 20)
+            // The straggler starts last.
+            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::ZERO);
         let builder = match id {
             STRAGGLER => builder.listen(self.straggler_listens.clone()),
             _ => builder,

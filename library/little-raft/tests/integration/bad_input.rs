@@ -7,14 +7,15 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
-};
 use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
 use little_raft::request::{Once, ProposeOptions};
 use little_raft::{Builder, Client, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
+
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
 /// message must contain.

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
-};
 use little_raft::cluster::{MemberChange, ReplicaId};
 use little_raft::error::ClientError;
 use little_raft::{Builder, Client, Replica};
+
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 
 type Members = Vec<(u64, String)>;
 

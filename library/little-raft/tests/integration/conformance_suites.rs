@@ -6,16 +6,17 @@ use std::io::{self, Read};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::common::{Dir, Journal, members};
-use little_raft::cluster::{Class, Inbox, MemoryCluster, Message};
+use little_raft::cluster::{Class, Inbox, MemoryCluster, Message, TcpCluster};
 use little_raft::error::StorageError;
-use little_raft::internals::{TcpCluster, WalStorage};
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::testing::{self, Violation};
 use little_raft::{Cluster, Context};
+use little_raft_node::WalStorage;
+
+use crate::common::{Dir, Journal, members};
 
 #[test]
 fn built_in_implementations_pass() {

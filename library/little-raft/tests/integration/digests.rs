@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::{Watchdog, outcome, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::StopReason;
-use little_raft::internals::Campaign;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::status::{Event, RaftEvent, State};
+use little_raft::status::{Campaign, Event, RaftEvent, State};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Context, Replica};
+
+use crate::common::{Watchdog, outcome, timing, until};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.

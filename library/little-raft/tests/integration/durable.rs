@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::common::{
-    Dir, Journal, Watchdog, await_start, members, outcome, short_timing, stop, timing, until,
-};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, StartError, UnknownCause};
 use little_raft::status::State;
 use little_raft::{Builder, Replica};
 use little_raft_tools::recover::inspect_cluster;
+
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, short_timing, stop, timing, until,
+};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     Replica::<Journal>::builder(id)

@@ -5,17 +5,18 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemoryCluster, ReplicaId};
 use little_raft::error::{StartError, StorageError};
-use little_raft::internals::WalStorage;
 use little_raft::raw::{Position, Stager};
 use little_raft::status::State;
 use little_raft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
 use little_raft_engine::{ApplyWork, FullSnapshot, Sessions, StartingReplica};
+use little_raft_node::WalStorage;
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, Watchdog, outcome, stop, timing, until};
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {

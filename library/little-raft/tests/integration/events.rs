@@ -4,17 +4,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::internals::Campaign;
-use little_raft::status::{Event, RaftEvent, Stage, State};
+use little_raft::status::{Campaign, Event, RaftEvent, Stage, State};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft_tools::record;
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 /// All observed events, each with the id of its replica.
 #[derive(Clone, Default)]

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use little_raft::Replica;
 use little_raft::error::StartError;
-use little_raft::internals::{
-    Corruption, Demotion, HealError, Healing, MemberFileWriter, PeerReply, Peers, RemotePeers,
-    WalStorage,
-};
 use little_raft::storage::{MemoryStorage, Storage};
+use little_raft::testing::remote_peers;
 use little_raft_core::{
     Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Position,
     ReplicaId, SnapshotMeta, Write,
 };
 use little_raft_engine::{FullSnapshot, MissingState};
+use little_raft_node::{
+    Corruption, Demotion, HealError, Healing, MemberFileWriter, PeerReply, Peers, WalStorage,
+};
 use tempfile::TempDir;
 
 use crate::common::{Journal, members, outcome, stop, timing, until};
@@ -439,7 +439,7 @@ impl Source {
     }
 
     fn download(&self, index_min: u64) -> io::Result<Box<dyn Read>> {
-        let download = RemotePeers::tcp().download(&self.member, &self.identity, index_min);
+        let download = remote_peers().download(&self.member, &self.identity, index_min);
         Ok(download?.1)
     }
 
@@ -461,7 +461,7 @@ impl Source {
             last: Position::default(),
         };
         until(text, || {
-            let error = RemotePeers::tcp().demote(&self.member, &demotion).err();
+            let error = remote_peers().demote(&self.member, &demotion).err();
             error.filter(|error| error.to_string().contains(text))
         })
     }

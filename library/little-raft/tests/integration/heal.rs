@@ -5,15 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, Role};
 use little_raft::config::HealingOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
-use little_raft::internals::{Corruption, HealError, Healing, RemotePeers};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
+use little_raft::testing::remote_peers;
 use little_raft::{Builder, Replica};
+use little_raft_node::{Corruption, HealError, Healing};
 use little_raft_tools::recover::inspect_cluster;
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 /// The first command, whose text is used to locate it in the log.
 const FIRST: &str = "the first command";
@@ -58,7 +60,10 @@ impl TestCluster {
     fn healing(&self, id: u64) -> Healing {
         let mut options = HealingOptions::default();
         (self.adjust)(&mut options);
-        Healing::new(self.data(id)).options(options)
+        Healing {
+            options,
+            ..Healing::new(self.data(id))
+        }
     }
 
     fn builder(&self, id: u64) -> Builder<Journal> {
@@ -179,7 +184,7 @@ fn flip_a_bit(path: &Path) {
 
 fn attempt_repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
     let now = UNIX_EPOCH.elapsed().expect("clock should be set");
-    healing.repair(&healing.inspect()?, corruption, &RemotePeers::tcp(), now)
+    healing.repair(&healing.inspect()?, corruption, &remote_peers(), now)
 }
 
 /// Retries a repair until it succeeds or fails permanently.
@@ -424,7 +429,7 @@ fn last_copy_is_not_discarded_for_second_cluster() {
         fs::remove_file(cluster.dir.0.join(format!("{id}.member"))).expect("delete should succeed");
         let impatient = cluster
             .builder(id)
-            .adjust(|config| config.bootstrap_wait = Duration::ZERO);
+            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::ZERO);
         let started = impatient
             .members(cluster.members.clone())
             .start(Journal::default)
@@ -681,8 +686,8 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     use little_raft::cluster::ReplicaId;
-    use little_raft::internals::WalStorage;
     use little_raft::storage::{Identity, Storage, Write};
+    use little_raft_node::WalStorage;
 
     let dir = Dir::new("heal-failed-write");
     let mut storage = WalStorage::new(dir.0.join("log")).without_threads();

@@ -1,10 +1,11 @@
 //! Replicas that join through one address or restart at a new address. Each test runs over
 //! TCP, and over a custom transport that knows only addresses.
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId};
 use little_raft::error::StartError;
 use little_raft::{Builder, Replica};
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 type Members = Vec<(u64, String)>;
 

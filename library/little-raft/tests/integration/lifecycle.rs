@@ -11,7 +11,6 @@ use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaI
 use little_raft::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
-
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
@@ -206,7 +205,7 @@ impl Three {
         let builder = Replica::builder(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
-            .held_log_max(0)
+            .options(|options| options.catch_up_bytes = 0)
             .options(|options| options.retained_entries = Some(100))
             .timing(timing());
         (self.adjust)(id, builder)

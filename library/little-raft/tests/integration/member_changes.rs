@@ -1,10 +1,11 @@
 //! Membership changes through the public API.
 
-use crate::common::{Dir, Journal, TestCluster, await_start, members, outcome, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, Membership};
 use little_raft::error::{MembersError, StopReason};
 use little_raft::storage::{MemoryStorage, Storage};
+
+use crate::common::{Dir, Journal, TestCluster, await_start, members, outcome, timing, until};
 
 fn voters(membership: &Membership) -> Vec<u64> {
     membership.voters().map(|id| id.0).collect()

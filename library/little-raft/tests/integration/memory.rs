@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{Journal, TestCluster, outcome, response, until};
 use little_raft::Builder;
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{ProposeError, TransferError};
 use little_raft::request::ProposeOptions;
 use little_raft::storage::Storage;
+
+use crate::common::{Journal, TestCluster, outcome, response, until};
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {

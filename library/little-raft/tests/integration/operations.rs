@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::request::ProposeOptions;
 use little_raft::status::Status;
 use little_raft::storage::MemoryStorage;
+
+use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing};
 
 fn within(time: Duration) -> ProposeOptions {
     ProposeOptions::new().within(time)

@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::common::{Journal, TestCluster, outcome, until};
 use little_raft::Builder;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
+
+use crate::common::{Journal, TestCluster, outcome, until};
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {

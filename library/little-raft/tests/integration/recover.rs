@@ -3,16 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemberChange, ReplicaId, Role};
-use little_raft::internals::WalStorage;
 use little_raft::raw::{Bytes, Position, RawStateMachine};
 use little_raft::status::State;
 use little_raft::storage::{Identity, Opened, SnapshotMeta, Storage};
+use little_raft_node::WalStorage;
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 type Members = [(u64, String)];
 

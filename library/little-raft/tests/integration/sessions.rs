@@ -2,14 +2,15 @@
 
 use std::io::{self, Read};
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::ProposeError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::request::{Once, ProposeOptions, Session};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Context, Replica};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop};
 
 fn under(once: Once) -> ProposeOptions {
     ProposeOptions::new().once(once)

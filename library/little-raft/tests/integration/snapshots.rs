@@ -4,11 +4,12 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::common::{Watchdog, outcome, stop, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use little_raft::storage::{MemoryStorage, Storage};
 use little_raft::{Builder, Context, Replica};
+
+use crate::common::{Watchdog, outcome, stop, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]

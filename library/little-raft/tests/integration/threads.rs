@@ -1,14 +1,12 @@
 //! Panics, blocking calls, reentrancy and overload on a replica's threads.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use crate::common::{Journal, TestCluster, await_start, outcome, timing, until};
 use little_raft::cluster::{Inbox, Message, ReplicaId};
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, StopReason, UnknownCause};
@@ -17,6 +15,8 @@ use little_raft::status::{State, Status};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Cluster, Pending, Replica};
 use little_raft_core::message::Body;
+
+use crate::common::{Journal, TestCluster, await_start, outcome, timing, until};
 
 #[test]
 fn slow_command_does_not_cause_election() {

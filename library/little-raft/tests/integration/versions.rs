@@ -4,7 +4,6 @@ use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::common::{Dir, Watchdog, await_start, outcome, stop, timing};
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::error::{ProposeError, StartError};
 use little_raft::raw::{
@@ -17,6 +16,8 @@ use little_raft_tools::recover::{Recovery, recover_cluster};
 use little_raft_tools::replay::Replay;
 use little_raft_tools::restore::{Restoration, restore_cluster};
 use serde::{Deserialize, Serialize};
+
+use crate::common::{Dir, Watchdog, await_start, outcome, stop, timing};
 
 /// Version `V` of a state machine that stores its commands. Each command is an integer that also
 /// serves as the command's minimum version. The response is the cluster version.
@@ -65,7 +66,7 @@ impl Cluster {
             .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
             .options(|options| options.timeout = crate::common::TIMEOUT)
-            .adjust(|config| config.bootstrap_wait = Duration::from_millis(50))
+            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::from_millis(50))
             .storage(self.storages[id as usize - 1].clone())
             .cluster(self.hub.link(id))
     }

@@ -4,14 +4,10 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
-};
 use little_raft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use little_raft::error::{
     ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
 };
-use little_raft::internals::WalStorage;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft::storage::{
@@ -19,8 +15,13 @@ use little_raft::storage::{
 };
 use little_raft::{Builder, Replica};
 use little_raft_core::{HardState, Member, Membership, Position, SnapshotMeta};
+use little_raft_node::WalStorage;
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, recover_cluster};
+
+use crate::common::{
+    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
+};
 
 const WITNESS: u64 = 3;
 
@@ -333,8 +334,8 @@ fn inconsistent_witness_settings_are_rejected() {
         little_raft::cluster::Member::witness(2, "b"),
     ];
     assert_ne!(
-        little_raft::internals::cluster_id("", &one),
-        little_raft::internals::cluster_id("", &other)
+        little_raft_engine::identity::cluster_id("", &one),
+        little_raft_engine::identity::cluster_id("", &other)
     );
 }
 

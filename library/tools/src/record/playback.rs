@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use little_raft_core::{Now, Outputs, Raft};
+use little_raft_engine::Frame;
+use little_raft_node::recorder::read as read_record;
 use little_raft_wal::RealDisk;
 
 use super::player::{Player, ReplayDiverged, Step};
 use super::timeline::PlayError;
-use little_raft::internals::read_record;
-use little_raft_engine::Frame;
 
 /// The flight recording of one replica.
 ///

@@ -3,8 +3,7 @@
 mod archive;
 mod registrar;
 
-use little_raft::internals::Campaign;
-use little_raft::status::{Event, RaftEvent, Repair, Status};
+use little_raft::status::{Campaign, Event, RaftEvent, Repair, Status};
 use prometheus::{Histogram, IntCounterVec, IntGauge};
 
 pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};

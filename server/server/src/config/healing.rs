@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::{ArgAction, Args};
 use little_raft::config::HealingOptions;
 use little_raft::error::StartError;
-use little_raft::internals::Healing;
 use little_raft::storage::Identity;
 use little_raft_cli::times::seconds;
+use little_raft_tools::inspect::former_identity;
 
 use crate::data_dir::log_dir;
 
@@ -46,16 +46,14 @@ impl HealingArgs {
         options.enabled = self.self_healing;
         options.repairs_per_day = self.repairs_per_day;
         options.scrub_interval = self.scrub_interval().unwrap_or(Duration::MAX);
+        options.release = Some(env!("CARGO_PKG_VERSION").into());
         options
     }
 
     /// Returns the identity recorded in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
         if self.self_healing {
-            Healing::new(data_dir)
-                .log_dir(log_dir(data_dir))
-                .member_file()
-                .map(|file| file.map(|file| file.identity))
+            former_identity(data_dir, &log_dir(data_dir))
         } else {
             Ok(None)
         }

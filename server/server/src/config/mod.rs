@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use little_raft::cluster::ReplicaId;
-use little_raft::config::HealingOptions;
-use little_raft::config::Tls;
-use little_raft::internals::Partition;
+use little_raft::config::{HealingOptions, Tls};
 use little_raft::storage::Identity;
+use little_raft::testing::Partition;
 use little_raft_archive::args::WriteArgs;
 use little_raft_archive::{Archive, Settings};
 use little_raft_cli::times::seconds;

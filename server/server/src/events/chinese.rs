@@ -2,9 +2,9 @@
 
 use little_raft::cluster::{Member, Role};
 use little_raft::error::StopReason;
-
-use little_raft::internals::{Campaign, IgnoreReason, StepDown, VoteRejection};
-use little_raft::status::{Event, RaftEvent, Repair, State};
+use little_raft::status::{
+    Campaign, Event, IgnoreReason, RaftEvent, Repair, State, StepDown, VoteRejection,
+};
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
 pub fn sentence(event: &Event) -> String {

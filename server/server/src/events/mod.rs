@@ -7,8 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use little_raft::cluster::ReplicaId;
-use little_raft::internals::VoteRejection;
-use little_raft::status::{Event, RaftEvent, State};
+use little_raft::status::{Event, RaftEvent, State, VoteRejection};
 use little_raft_dashboard::frame::{Kind, PageEvent, Text};
 
 /// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat

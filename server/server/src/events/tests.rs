@@ -2,9 +2,8 @@ use std::sync::Arc;
 
 use little_raft::cluster::{Member, Membership, Role};
 use little_raft::error::StopReason;
-use little_raft::internals::{Campaign, IgnoreReason, StepDown};
 use little_raft::raw::Position;
-use little_raft::status::Stage;
+use little_raft::status::{Campaign, IgnoreReason, Stage, StepDown};
 
 use super::*;
 

@@ -1,8 +1,7 @@
 //! Selects the periods of a run that are shown in full detail, which are the periods around
 //! elections.
 
-use little_raft::internals::Campaign;
-use little_raft::status::{Event, RaftEvent, State};
+use little_raft::status::{Campaign, Event, RaftEvent, State};
 use little_raft_tools::record::TimedEvent;
 
 /// The time shown in detail before and after an election, in nanoseconds.

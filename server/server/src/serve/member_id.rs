@@ -7,19 +7,21 @@
 
 use std::sync::Once;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use little_raft::cluster::{Member, Witness};
-use little_raft::internals::{Corruption, Healing, PeerReply, RemotePeers, is_token_of};
+use little_raft::Replica;
+use little_raft::cluster::Member;
 use little_raft::raw::RawStateMachine;
-use little_raft::{Client, Replica};
+use little_raft::status::RemoteStatus;
+use little_raft_tools::inspect::discard_empty_log;
 
 use super::ServeError;
+use super::peers::{self, SLOW_PROBE};
 use crate::config::{Config, DEFAULT_TOKEN, authority, is_same_endpoint};
 use crate::data_dir::log_dir;
 
 /// How long a joining member waits for a peer that has a leader.
-const JOIN_TIMEOUT: Duration = RemotePeers::SLOW_PROBE;
+const JOIN_TIMEOUT: Duration = SLOW_PROBE;
 /// The maximum time by which unresponsive peers delay the first start of an initial member.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The interval between later probes.
@@ -33,11 +35,7 @@ pub(super) fn find(config: &Config) -> Option<Member> {
     if !config.joins {
         return probe(config, FIRST_PROBE_TIMEOUT);
     }
-    let addresses = peer_addresses(config);
-    let client = match &config.peer_tls {
-        Some(tls) => Client::<Witness>::with_tls(addresses, tls.clone()),
-        None => Client::new(addresses),
-    };
+    let client = peers::client(config, peer_addresses(config));
     // This read barrier ensures that a peer has applied a recent `member add`. If no peer responds,
     // the error is reported when the replica starts.
     client.timeout(JOIN_TIMEOUT).members().wait().ok()?;
@@ -90,16 +88,13 @@ impl IdWatcher {
     /// empty log is then discarded, because it records the wrong ID.
     pub(super) fn finish(self, config: &Config) -> Option<Member> {
         let listed = self.0?.join().expect("watcher thread should not panic")?;
-        let healing = Healing::new(&config.data_dir).log_dir(log_dir(&config.data_dir));
-        let (peers, now) = (peers(config), UNIX_EPOCH.elapsed().unwrap_or_default());
-        let old = healing.inspect();
-        let reset =
-            old.and_then(|old| healing.repair(&old, &Corruption::WrongCluster, &peers, now));
-        if let Err(error) = reset {
-            tracing::error!("cannot restart as member {}: {error}", listed.id);
-            return None;
-        }
-        Some(listed)
+        let error = match discard_empty_log(&log_dir(&config.data_dir)) {
+            Ok(true) => return Some(listed),
+            Ok(false) => "its log is no longer empty".into(),
+            Err(error) => error.to_string(),
+        };
+        tracing::error!("cannot restart as member {}: {error}", listed.id);
+        None
     }
 }
 
@@ -112,7 +107,7 @@ fn stop_if_misidentified<M: RawStateMachine>(
         status.last == 0 && status.leader.is_none() && status.stopped.is_none()
     };
     while is_unused() {
-        let listed = probe(config, RemotePeers::SLOW_PROBE);
+        let listed = probe(config, SLOW_PROBE);
         if let Some(listed) = listed.filter(|listed| listed.id != config.id && is_unused()) {
             return replica.stop().wait().ok().map(|()| listed);
         }
@@ -124,13 +119,13 @@ fn stop_if_misidentified<M: RawStateMachine>(
 /// Returns the member that a cluster with a leader lists at this member's address. An entry with
 /// the configured ID takes precedence.
 fn probe(config: &Config, timeout: Duration) -> Option<Member> {
-    let replies = peers(config).probe(peer_addresses(config), timeout);
+    let replies = peers::probe(&peers::client(config, []), peer_addresses(config), timeout);
     let address = match &config.moved_to {
         Some(address) => address,
         None => authority("--initial-advertise-peer-urls", &config.peer_url).ok()?,
     };
     let is_here = |member: &&Member| is_same_endpoint(&member.address, address);
-    let with_leader = replies.iter().filter(|peer| peer.has_leader);
+    let with_leader = replies.iter().filter(|peer| peer.leader.is_some());
     let listed = with_leader.filter_map(|peer| Some((peer, peer.members.iter().find(is_here)?)));
     let (ours, foreign): (Vec<_>, Vec<_>) =
         listed.partition(|(peer, member)| may_take(config, peer, member, &replies));
@@ -149,10 +144,18 @@ fn probe(config: &Config, timeout: Duration) -> Option<Member> {
 
 /// Returns whether this member may take the ID of `listed`, which `peer` has reported. A joining
 /// member needs no token, but replaces an earlier data directory only if it has no other token.
-fn may_take(config: &Config, peer: &PeerReply, listed: &Member, replies: &[PeerReply]) -> bool {
+fn may_take(
+    config: &Config,
+    peer: &RemoteStatus,
+    listed: &Member,
+    replies: &[RemoteStatus],
+) -> bool {
     let is_expected = config.joins && listed.directory_id.is_none();
     let needs_no_token = config.joins && config.token == DEFAULT_TOKEN;
-    let has_token = is_token_of(peer.cluster, &config.token, replies);
+    // A member that is still joining has no token to compare.
+    let members = replies.iter().filter(|it| it.cluster == peer.cluster);
+    let matches = Vec::from_iter(members.filter_map(|it| it.has_token(&config.token)));
+    let has_token = matches.is_empty() || matches.contains(&true);
     is_expected || config.healing.enabled && (has_token || needs_no_token)
 }
 
@@ -161,9 +164,4 @@ fn peer_addresses(config: &Config) -> impl Iterator<Item = &String> {
     let others = members.filter(|member| member.id != config.id);
     let others = others.map(|member| &member.peer_address);
     config.join_at.iter().chain(others)
-}
-
-pub(super) fn peers(config: &Config) -> RemotePeers {
-    let tls = config.peer_tls.clone();
-    tls.map_or_else(RemotePeers::tcp, RemotePeers::tls)
 }

@@ -10,6 +10,7 @@ mod full_member;
 pub mod lessor;
 mod member_id;
 mod parent;
+mod peers;
 mod process;
 mod scrub;
 mod startup;
@@ -22,6 +23,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use little_raft::config::Timing;
+use little_raft::error::StopReason;
+use little_raft::raw::RawStateMachine;
+use little_raft::status::Status;
+use little_raft::{Builder, Replica};
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -46,14 +52,8 @@ use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
-use member_id::IdWatcher;
-
 pub use error::ServeError;
-use little_raft::config::Timing;
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::Status;
-use little_raft::{Builder, Replica};
+use member_id::IdWatcher;
 
 /// The grace period for in-flight requests during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -249,7 +249,7 @@ async fn serve_api(
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
-        let (api, peers) = (Arc::clone(&api), member_id::peers(config));
+        let (api, peers) = (Arc::clone(&api), peers::client(config, []));
         let reader = api.reader.clone();
         let is_dispensable = move || scrub::is_dispensable(&api.node.status(), &peers);
         tokio::spawn(scrub::run(reader, interval, is_dispensable));
@@ -449,7 +449,6 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         })
         .data_dir(log_dir(&config.data_dir))
         .layout(&config.data_dir, [store_file(&config.data_dir)])
-        .release(env!("CARGO_PKG_VERSION"))
         .healing(|healing| healing.clone_from(&config.healing))
         .timing(timing)
         .options(|options| {

@@ -52,7 +52,6 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use little_raft::Context;
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
     Stager,
@@ -62,39 +61,38 @@ use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnRes
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 
+use crate::command::command::Kind;
+use crate::command::{Auth, Caller, Command, to_unix_nanos};
 pub use applied::PendingResponse;
+use budget::{Budget, LIMITS};
 pub use check::{
     delete_range as check_delete_range, put as check_put, put_cost, range as check_range,
     range_stream as check_range_stream, reads_only, serializable, txn as check_txn, txn_cost,
 };
 pub use checkpoint::Checkpoint;
+use disk::Disk;
 pub use error::{Rejection, ShrinkError, StoreError};
 pub use events::{EventFilter, Events};
 pub use execute::{CommandResponse, REVISION_MAX};
 pub use hash::Hash;
+use health::Health;
+use index::KeyRange;
 pub use lease_commands::TTL_MAX;
 pub use lease_deadlines::{LeaseAnswer, LeaseQuery, LeaseTime};
+use lookup::{LazyView, RequestView, header};
+use maintenance::{Maintenance, Signal};
 pub use permissions::{AuthRejection, ROOT};
 pub use range::Page;
+use range::{Horizon, Selection};
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
 pub use registry::{Attributes, Registry};
-pub use salvage::Salvage;
-pub use snapshot::{SnapshotReader, StoreView, Summary, summary};
-pub use span::{Edge, one_key, span};
-
-use crate::command::command::Kind;
-use crate::command::{Auth, Caller, Command};
-use budget::{Budget, LIMITS};
-use disk::Disk;
-use health::Health;
-use index::KeyRange;
-use lookup::{LazyView, RequestView, header};
-use maintenance::{Maintenance, Signal};
-use range::{Horizon, Selection};
 use restore::PendingRestore;
+pub use salvage::Salvage;
 use scans::LongScans;
+pub use snapshot::{SnapshotReader, StoreView, Summary, summary};
 use space::Space;
+pub use span::{Edge, one_key, span};
 use staging::Staging;
 use state::State;
 

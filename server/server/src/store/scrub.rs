@@ -1,6 +1,6 @@
 //! Background verification of stored records.
 
-use little_raft::internals::drop_from_page_cache;
+use little_raft_wal::drop_from_page_cache;
 
 use super::Reader;
 use super::error::StoreError;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use little_raft::Replica;
 use little_raft::error::ProposeError;
-use little_raft::internals::Stopwatch;
 use little_raft::raw::RawStateMachine;
+use little_raft::request::Stopwatch;
 use little_raft::status::Stage;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Span, Tracer};

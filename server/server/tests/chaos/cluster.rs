@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use little_raft_cli::demo::client::Client;
-
 use tokio::task::JoinHandle;
 use tonic::Status;
 

@@ -151,7 +151,7 @@ fn p10_transfer_to_dead_member_is_tried_once() {
         let id = three.id(dead).await;
         three.replicas.kill(dead);
         let rejected = three.clients[leader].move_leader(id).await;
-        let rejected_at = little_raft::internals::now().wall;
+        let rejected_at = little_raft_node::clock::now().wall;
         let rejected = rejected.expect_err("transfer to a dead member should fail");
         assert!(rejected.message().contains("took too long"), "{rejected}");
         let writer = three.write(LANES);

@@ -156,8 +156,9 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let received = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        let replies = little_raft::internals::RemotePeers::tcp().probe(&[address.into()], TIMEOUT);
-        replies.first().expect("server should respond").cluster
+        let client = little_raft::Client::<little_raft::cluster::Witness>::new([address]);
+        let status = client.timeout(TIMEOUT).status(address).wait();
+        status.expect("server should respond").cluster
     });
     assert_eq!(received[0], received[1]);
 }

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use little_raft::config::HealingOptions;
-use little_raft::internals::{Corruption, Healing, RemotePeers};
 use little_raft::raw::DurableStateMachine;
+use little_raft::testing::remote_peers;
 use little_raft_api::etcdserverpb::PutRequest;
+use little_raft_node::{Corruption, Healing};
 use little_raft_server::command::command::Kind;
 use little_raft_server::store::{Store, encode};
 
@@ -197,7 +198,10 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
         return;
     };
     let data = data(&three[2]);
-    let healing = Healing::new(&data).log_dir(data.join("raft"));
+    let healing = Healing {
+        log_dir: data.join("raft"),
+        ..Healing::new(&data)
+    };
     let mut options = HealingOptions::default();
     options.repairs_per_day = 1000;
     let healing = healing.state(data.join("large")).options(options);
@@ -213,7 +217,7 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
                 .elapsed()
                 .expect("clock should be set");
             healing
-                .repair(&old, &corruption, &RemotePeers::tcp(), now)
+                .repair(&old, &corruption, &remote_peers(), now)
                 .is_ok()
         });
         let folders = fs::read_dir(data.join("raft/damaged")).expect("path should exist");

@@ -16,22 +16,20 @@ mod model;
 mod watchers;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, Read};
-use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, mem};
 
 use little_raft::Context;
 use little_raft::error::{ProposeError, UnknownCause};
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
 use little_raft_api::etcdserverpb::LeaseGrantRequest;
-use little_raft_server::command::Command;
 use little_raft_server::command::command::Kind;
+use little_raft_server::command::{Command, to_unix_nanos};
 use little_raft_server::serve::lessor::Lessor;
 use little_raft_server::store::{
     AuthRejection, PendingResponse, Reader, Rejection, Store, StoreView, encode,

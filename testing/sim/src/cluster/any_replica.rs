@@ -9,13 +9,12 @@ use std::sync::Arc;
 use little_raft::Context;
 use little_raft::cluster::{Membership, Message};
 use little_raft::error::{ProposeError, ReadError, StopReason};
-use little_raft::internals::{NodeInput, PeerReply, SharedStatus};
-use little_raft::raw::Bytes;
-use little_raft::raw::{Encoding, RawStateMachine};
+use little_raft::raw::{Bytes, Encoding, RawStateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Now, Raft};
 use little_raft_engine::raw::Kind;
 use little_raft_engine::{EngineInput, ReadTask, Scrubber};
+use little_raft_node::{NodeInput, PeerReply, SharedStatus};
 
 use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;

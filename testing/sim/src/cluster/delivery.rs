@@ -8,9 +8,8 @@ use little_raft_core::message::Body;
 use little_raft_engine::EngineInput;
 
 use super::fault::Fault;
-use crate::clock::{MICRO, MILLI};
-
 use super::world::{SimEvent, World};
+use crate::clock::{MICRO, MILLI};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn send(&mut self, to: u64, message: Message) {

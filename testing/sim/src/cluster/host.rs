@@ -5,11 +5,11 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use little_raft::cluster::{Member, ReplicaId};
-use little_raft::internals::{ForeignPeers, MemberFileWriter};
 use little_raft::raw::RawStateMachine;
 use little_raft::storage::Identity;
 use little_raft_core::{Entry, Now};
 use little_raft_engine::{ApplierConfig, EngineConfig};
+use little_raft_node::{ForeignPeers, MemberFileWriter};
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;
@@ -19,10 +19,9 @@ use super::repair::Repair;
 use super::replica::{Part, Setup};
 use super::stall::Stall;
 use super::upgrade::Binary;
+use super::world::{SNAPSHOT_ENTRIES, World};
 use crate::clock::{Clock, MILLI};
 use crate::random::Random;
-
-use super::world::{SNAPSHOT_ENTRIES, World};
 
 /// The host of a replica. Its disk outlives the replica's process.
 pub(super) struct Host<M: RawStateMachine<Response: Debug>> {

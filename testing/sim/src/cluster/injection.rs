@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::error::StopReason;
-use little_raft::internals::NodeInput;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::message::{Body, RequestVote, VoteKind};
 use little_raft_core::{Change, Input, Position, Role};
 use little_raft_engine::{ChangeRequest, EngineInput, Responder};
+use little_raft_node::NodeInput;
 
 use super::conditions;
 use super::disk::Failure;

@@ -7,9 +7,9 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use little_raft::cluster::{Membership, ReplicaId};
-use little_raft::internals::Corruption as Found;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Member, Raft};
+use little_raft_node::Corruption as Found;
 
 use super::corruption::Corruption;
 use super::disk::{MACHINE_DIR, SimDisk};

@@ -67,10 +67,9 @@ mod upgrade;
 mod voter_change;
 mod world;
 
-use std::fmt;
 use std::fmt::Debug;
-use std::io;
 use std::ops::RangeInclusive;
+use std::{fmt, io};
 
 use little_raft::raw::RawStateMachine;
 

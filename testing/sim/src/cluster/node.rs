@@ -7,16 +7,17 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use little_raft::config::BootstrapOptions;
 use little_raft::error::{StartError, StorageError};
-use little_raft::internals::{
-    Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
-    PoisonEntries, Settings, SharedStatus, Step,
-};
 use little_raft::raw::RawStateMachine;
 use little_raft::storage::Storage;
 use little_raft_core::{Config, Member, Now, ReplicaId};
 use little_raft_engine::event::Observer;
 use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
+use little_raft_node::{
+    Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
+    PoisonEntries, Settings, SharedStatus, Step,
+};
 
 use super::any_replica::{AnyReplica, WitnessMachine};
 use super::checks::Durable;
@@ -215,6 +216,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         members.push(Member::voter(id, address.clone()));
         Bootstrap {
             members,
+            wait_for_members: BootstrapOptions::default().wait_for_members,
             advertised: self.has_addresses().then(|| address.clone()),
             settings: Settings {
                 id: setup.bootstrap.replica,

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io::{self, Cursor, Read};
 
-use little_raft::internals::{Demotion, HealError, PeerReply, Peers};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
 use little_raft_engine::SourceRequest;
+use little_raft_node::{Demotion, HealError, PeerReply, Peers};
 
 use super::any_replica::AnyReplica;
 use super::disk_faults::is_foreign;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::ProposeError;
-use little_raft::internals::WalStorage;
 use little_raft::{Pending, Replica};
+use little_raft_node::WalStorage;
 use little_raft_wal::Options;
 
 use super::disk::{Failure, SimDisk};

@@ -8,10 +8,10 @@ use std::time::Duration;
 use little_raft::Pending;
 use little_raft::config::HealingOptions;
 use little_raft::error::MembersError;
-use little_raft::internals::{Corruption, HealError, Healing, Step};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Membership, ReplicaId};
 use little_raft_engine::{ChangeRequest, EngineInput, Responder};
+use little_raft_node::{Corruption, HealError, Healing, Step};
 
 use super::any_replica::AnyReplica;
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
@@ -38,15 +38,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // A run has far more faults than the default daily limit allows.
         let mut options = HealingOptions::default();
         options.repairs_per_day = 1_000;
-        let healing = Healing::on(Arc::new(disk.clone()), DATA_DIR);
-        let healing = healing
-            .replica(ReplicaId(id))
-            .log_dir(LOG_DIR)
-            .state(MACHINE_DIR);
-        self.hosts[&id]
-            .setup
-            .heals
-            .then(|| healing.options(options))
+        self.hosts[&id].setup.heals.then(|| Healing {
+            replica: Some(ReplicaId(id)),
+            log_dir: LOG_DIR.into(),
+            state: vec![MACHINE_DIR.into()],
+            options,
+            ..Healing::on(Arc::new(disk.clone()), DATA_DIR)
+        })
     }
 
     pub(super) fn begin_repair(&mut self, id: u64, corruption: Corruption) {

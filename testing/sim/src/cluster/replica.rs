@@ -3,21 +3,17 @@
 //! time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
+use std::{io, mem};
 
 use bytes::Bytes;
 use little_raft::cluster::{Message, ReplicaId};
 use little_raft::error::{StopReason, StorageError};
-use little_raft::internals::{
-    Campaign, Job, Node, NodeInput, PoisonEntries, Running, SkipMarkers, SkipStep, WalStorage,
-};
 use little_raft::raw::RawStateMachine;
-use little_raft::status::{Event, RaftEvent, State};
+use little_raft::status::{Campaign, Event, RaftEvent, State};
 use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
 use little_raft_core::message::SnapshotOutcome;
 use little_raft_core::{Entry, Input, Now, Raft};
@@ -26,6 +22,9 @@ use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
     FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, RecordingChunk, Scrubber, SnapshotJob,
     SnapshotLabel, SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
+};
+use little_raft_node::{
+    Job, Node, NodeInput, PoisonEntries, Running, SkipMarkers, SkipStep, WalStorage,
 };
 use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;

@@ -6,9 +6,8 @@ use little_raft::raw::RawStateMachine;
 
 use super::calls::Call;
 use super::disk_faults::Disks;
-use crate::clock::MILLI;
-
 use super::world::{SimEvent, World};
+use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn send_request(&mut self) {

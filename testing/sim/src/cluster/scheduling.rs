@@ -4,19 +4,18 @@ use std::fmt::Debug;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::error::StopReason;
-use little_raft::internals::{Corruption, Job, NodeInput};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
+use little_raft_node::{Corruption, Job, NodeInput};
 use little_raft_tools::record::playback::{self, Record};
 
 use super::checks::Step;
 use super::disk_faults::may_be_foreign;
+use super::host::time;
 use super::probe::Probe;
 use super::replica::Part;
-use crate::clock::{MICRO, MILLI};
-
-use super::host::time;
 use super::world::{SimEvent, World, address};
+use crate::clock::{MICRO, MILLI};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Signals that a replica's deadline has passed.

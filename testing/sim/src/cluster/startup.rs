@@ -1,12 +1,13 @@
 //! Replica startup, and the faults injected during it.
 
-use little_raft_engine::raw::Kind;
 use std::fmt::Debug;
 use std::io;
 
 use little_raft::error::StartError;
-use little_raft::internals::{Corruption, Step, cluster_id};
 use little_raft::raw::RawStateMachine;
+use little_raft_engine::identity::cluster_id;
+use little_raft_engine::raw::Kind;
+use little_raft_node::{Corruption, Step};
 
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;

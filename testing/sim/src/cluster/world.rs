@@ -6,10 +6,10 @@ use std::io;
 
 use little_raft::cluster::{Member, Message, ReplicaId};
 use little_raft::config::Timing;
-use little_raft::internals::cluster_id;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Input, Leases};
 use little_raft_engine::EngineInput;
+use little_raft_engine::identity::cluster_id;
 use little_raft_tools::record::playback::Record;
 
 use super::checks::Checks;

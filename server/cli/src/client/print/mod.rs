@@ -17,10 +17,9 @@ use little_raft_api::group::TimingResponse;
 use little_raft_api::mvccpb::KeyValue;
 use serde_json::Value;
 
-pub use users::span;
-
 use super::watch_calls::event_type;
 use super::{ClientError, Connection, OutputFormat, json};
+pub use users::span;
 
 /// Prints responses in the selected output format. Keys and values are printed as raw bytes or in
 /// hexadecimal.

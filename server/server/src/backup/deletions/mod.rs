@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use little_raft::Context;
-use little_raft::internals::to_unix_nanos;
 use little_raft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
 };
@@ -21,8 +20,8 @@ use prost::Message;
 use self::bursts::{Burst, Bursts, Cause};
 use super::PointInTimeError;
 use super::point_in_time::empty_store;
-use crate::command::Command;
 use crate::command::command::Kind;
+use crate::command::{Command, to_unix_nanos};
 use crate::store::{Store, StoreView};
 
 /// A store wrapper that records deletions.

@@ -8,10 +8,10 @@ use std::path::Path;
 
 use little_raft::cluster::ReplicaId;
 use little_raft::error::{StartError, StopReason};
-use little_raft::internals::{Directory, HealError, MemberFile};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft_engine::{EngineInput, Responder, Submission};
+use little_raft_node::{Directory, HealError, MemberFile};
 use little_raft_wal::CorruptDirectory;
 
 use super::is_foreign;

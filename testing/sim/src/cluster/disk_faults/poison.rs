@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 
 use little_raft::error::EntryId;
-use little_raft::internals::SkipMarker;
 use little_raft::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Responder, Submission};
+use little_raft_node::SkipMarker;
 
 use crate::clock::{MILLI, SECOND};
 use crate::cluster::disk::Failure;

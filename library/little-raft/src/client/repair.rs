@@ -1,0 +1,202 @@
+//! The requests that a node sends to its peers while it has no engine.
+
+use std::io::{self, Read};
+use std::time::Duration;
+
+use little_raft_core::message::InstallSnapshot;
+use little_raft_core::{Codec, Identity, Member, Membership, ReplicaId, SnapshotMeta};
+use little_raft_node::{Demotion, HealError, PeerReply, Peers};
+
+use crate::client::blocking::{BlockingClient, after, read};
+use crate::client::request::{Failure, Request};
+use crate::client::router::{TRANSIT, decode_response};
+use crate::transport::Requester;
+
+/// The time after which an unresponsive replica is considered down.
+const PROBE: Duration = Duration::from_secs(2);
+
+/// The peers that are reachable through a transport.
+#[derive(Clone)]
+pub(crate) struct RemotePeers(pub(crate) Requester);
+
+impl RemotePeers {
+    /// Queries all addresses concurrently, and returns the replies that arrive in time.
+    pub(crate) fn probe<'a>(
+        &self,
+        addresses: impl IntoIterator<Item = &'a String>,
+        timeout: Duration,
+    ) -> Vec<PeerReply> {
+        let request = Request::PeerInfo.encode_with(PROBE, None);
+        let addresses = addresses.into_iter().map(String::as_str);
+        let responses = self
+            .0
+            .broadcast(addresses, &request, PROBE + TRANSIT, after(timeout));
+        let decode = |response| read(decode_response(response).ok()?.ok()?).ok();
+        responses.into_iter().filter_map(decode).collect()
+    }
+
+    fn client(&self, peer: &Member) -> BlockingClient {
+        BlockingClient::for_peer(self.0.clone(), &peer.address)
+    }
+}
+
+impl Peers for RemotePeers {
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
+        Ok(self.client(peer).peer_info()?)
+    }
+
+    fn members(&self, peer: &Member) -> Option<Membership> {
+        self.client(peer).committed_members()
+    }
+
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
+        Ok(self.client(peer).demote(demotion)?)
+    }
+
+    fn download(
+        &self,
+        peer: &Member,
+        own: &Identity,
+        index_min: u64,
+    ) -> io::Result<(SnapshotMeta, Box<dyn Read>)> {
+        let (meta, download) = self.client(peer).download(own, index_min)?;
+        Ok((meta, Box::new(download)))
+    }
+}
+
+impl From<Failure> for HealError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Rejected(text) => Self::Rejected(text),
+            other => Self::Waiting(other.to_string()),
+        }
+    }
+}
+
+impl BlockingClient {
+    /// Returns a client for idempotent requests to one peer, which needs no search for a replica.
+    pub(crate) fn for_peer(requester: Requester, address: &str) -> Self {
+        let client = Self::new(requester, [address]);
+        client.router.select(address, Vec::new());
+        client
+    }
+
+    /// Requests that the cluster demote this member to learner, and waits until that is committed.
+    pub(crate) fn demote(&self, demotion: &Demotion) -> Result<(), Failure> {
+        let request = Request::Demote(demotion.clone());
+        self.router.call(&request, after(Duration::MAX)).map(drop)
+    }
+
+    /// Fetches the description of one replica, without retrying.
+    pub(crate) fn peer_info(&self) -> Result<PeerReply, Failure> {
+        let reply = self.router.call(&Request::PeerInfo, after(PROBE))?;
+        PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
+    }
+
+    /// Returns the committed membership, which the replica sends only after a read barrier.
+    pub(crate) fn committed_members(&self) -> Option<Membership> {
+        let reply = self.router.call(&Request::Members, after(Duration::MAX));
+        read(reply.ok()?).ok()
+    }
+
+    /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
+    /// to `index_min`.
+    pub(crate) fn download(
+        self,
+        own: &Identity,
+        index_min: u64,
+    ) -> io::Result<(SnapshotMeta, Download)> {
+        let member = (own.cluster, own.replica);
+        let chunk = self.chunk(member, Some(index_min))?;
+        let base = chunk.base.clone();
+        let download = Download {
+            client: self,
+            member,
+            chunk,
+        };
+        Ok((base, download))
+    }
+
+    fn chunk(
+        &self,
+        (cluster, id): (u64, ReplicaId),
+        index_min: Option<u64>,
+    ) -> io::Result<InstallSnapshot> {
+        let request = Request::Chunk {
+            cluster,
+            id,
+            index_min,
+        };
+        let reply = self.router.call(&request, after(Duration::MAX));
+        read(reply.map_err(io::Error::other)?).map_err(io::Error::other)
+    }
+}
+
+/// A reader for a snapshot that is downloaded from another replica.
+pub(crate) struct Download {
+    client: BlockingClient,
+    /// The cluster id and the replica id of the downloading member.
+    member: (u64, ReplicaId),
+    /// The unread part of the latest chunk.
+    chunk: InstallSnapshot,
+}
+
+impl Read for Download {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.data.is_empty() && !self.chunk.done {
+            let next = self.client.chunk(self.member, None)?;
+            let place =
+                |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
+            if place(&next) != place(&self.chunk) {
+                return Err(io::Error::other("received a chunk of a different snapshot"));
+            }
+            self.chunk = next;
+        }
+        let count = out.len().min(self.chunk.data.len());
+        out[..count].copy_from_slice(&self.chunk.data.split_to(count));
+        self.chunk.offset = self.chunk.offset.saturating_add(count as u64);
+        Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use little_raft_core::Message;
+
+    use super::*;
+    use crate::transport::{Cluster, Inbox, Reply};
+
+    /// A follower at a round-trip time of 1 s. The request and its read barrier take three.
+    struct DistantFollower;
+
+    impl Cluster for DistantFollower {
+        fn start(&mut self, _: Inbox) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn send(&self, _: &str, _: Box<Message>) {}
+
+        fn max_message_bytes(&self) -> usize {
+            usize::MAX
+        }
+
+        fn request(&self, _: &str, _: Bytes, timeout: Duration, reply: Reply) {
+            if timeout <= Duration::from_secs(3) {
+                return reply(Err(io::ErrorKind::TimedOut.into()));
+            }
+            reply(Ok(
+                Ok::<_, Failure>(Membership::default().to_bytes()).to_bytes()
+            ));
+        }
+    }
+
+    #[test]
+    fn distant_follower_counts_as_caught_up() {
+        assert!(
+            BlockingClient::for_peer(Requester::new(DistantFollower), "a")
+                .committed_members()
+                .is_some()
+        );
+    }
+}

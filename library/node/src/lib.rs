@@ -1,0 +1,44 @@
+//! The lifecycle and the data directory of a Little Raft replica.
+//!
+//! Applications should use the `littleraft` crate, which drives a [`Node`] on threads. The simulator
+//! drives the same node in virtual time, and the offline tools share its files. The items of this
+//! crate may change in any release.
+//!
+//! To read the source, start with `lifecycle.rs` and `running.rs`. `bootstrap` finds the cluster,
+//! `repair` restores lost data, `skip` handles poison entries, `status` publishes the status, and
+//! `storage` adapts the write-ahead log.
+
+pub mod clock;
+pub mod pool;
+#[cfg(feature = "recorder")]
+pub mod recorder;
+
+mod bootstrap;
+mod corruption;
+mod input;
+mod jobs;
+mod lifecycle;
+mod peer;
+mod random;
+mod repair;
+mod running;
+mod skip;
+mod staging;
+mod status;
+mod storage;
+
+pub use bootstrap::{Bootstrap, Directory, ForeignPeers, Settings, is_token_of};
+pub use corruption::Corruption;
+pub use input::NodeInput;
+pub use jobs::Job;
+pub use lifecycle::{Host, Node, Step};
+pub use peer::{Demotion, PeerReply, SLOW_PROBE};
+pub use random::random;
+pub use repair::{
+    DAMAGED, HealError, Healing, HealingOptions, MemberFile, MemberFileWriter, Peers,
+};
+pub use running::Running;
+pub use skip::{PoisonEntries, SkipMarker, SkipMarkers, SkipStep, TRACE_FILE};
+pub use staging::staged;
+pub use status::{ApplyError, Follower, SharedStatus, Status};
+pub use storage::WalStorage;

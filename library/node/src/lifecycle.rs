@@ -1,0 +1,422 @@
+//! The lifecycle of a replica. It starts no threads, and receives the time from its driver.
+//!
+//! ```text
+//!   Opening ---> Discovering ---> Running
+//!    ^   |            |              |
+//!    |   v            v              v      corruption
+//!    +------------- Repairing <------+
+//! ```
+//!
+//! A driver calls [`Node::step`] until an engine has started, and then passes inputs to [`Running`].
+//! When that engine must stop, the driver calls [`Node::stop_engine`], waits for the workers, and
+//! continues to step, in case a repair follows. The drivers are the Raft thread of
+//! `littleraft` and the simulator.
+
+use std::collections::BTreeSet;
+use std::mem::{self, Discriminant, discriminant};
+use std::sync::Arc;
+use std::time::Duration;
+
+use little_raft_core::{Backoff, Config, Now};
+use little_raft_engine::error::{StartError, StopReason, StorageError};
+use little_raft_engine::event::Event;
+use little_raft_engine::raw::{Kind, RawStateMachine};
+use little_raft_engine::storage::Storage;
+use little_raft_engine::{Engine, MissingState, StartingReplica, Workers};
+
+use crate::bootstrap::{Bootstrap, Directory, Stored};
+use crate::corruption::Corruption;
+use crate::peer::{PeerReply, SLOW_PROBE};
+use crate::repair::{HealError, Healing, MemberFile, MemberFileWriter, Peers, PendingRepair, Work};
+use crate::running::Running;
+use crate::staging::staged;
+use crate::status::SharedStatus;
+
+/// The limits of the backoff between two attempts at a repair.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The maximum time by which unresponsive peers delay the first start. If they are merely distant,
+/// the running replica finds them, and restarts with a longer timeout.
+const FIRST_PROBE: Duration = Duration::from_secs(1);
+
+/// The resources that a driver provides to a [`Node`].
+#[allow(clippy::missing_errors_doc)]
+pub trait Host<M: RawStateMachine> {
+    /// Creates or opens the state machine.
+    fn create_machine(&mut self) -> Result<M, StorageError>;
+    /// Returns the storage, which is not open yet.
+    fn storage(&mut self) -> Box<dyn Storage>;
+    /// Returns the replies of the peers that respond in time. Fails if the replica is stopping.
+    fn probe(
+        &self,
+        addresses: &BTreeSet<String>,
+        timeout: Duration,
+    ) -> Result<Vec<PeerReply>, StartError>;
+    /// Requests to join the configured cluster, and returns its id.
+    fn join(&self) -> Result<u64, StartError>;
+    /// Returns the peers for one attempt at a repair.
+    fn peers(&self) -> impl Peers;
+    /// Calls [`StartingReplica::begin`] with the host's limits, timeouts and seed. The host must
+    /// queue inputs for the engine from now on.
+    fn create_engine(
+        &mut self,
+        replica: StartingReplica,
+        machine: M,
+        config: Config,
+    ) -> Result<(Engine<M>, Workers<M>), StartError>;
+    /// Starts the workers of that engine. There is a member file if repairs are possible.
+    fn start_workers(
+        &mut self,
+        workers: Workers<M>,
+        member_file: Option<MemberFileWriter>,
+    ) -> Result<(), StartError>;
+    /// Returns a random id for a new data directory.
+    fn new_directory_id(&self) -> u64;
+    /// Returns the current time.
+    fn now(&self) -> Now;
+}
+
+/// The state machine of a replica's lifecycle.
+pub struct Node<M: RawStateMachine> {
+    state: State<M>,
+    status: Arc<SharedStatus>,
+    backoff: Backoff,
+    bootstrap: Bootstrap,
+    healing: Option<Healing>,
+    probe_timeout: Duration,
+    /// The errors that were repaired since the storage was last opened. Each kind is repaired only
+    /// once, so that a persistent error cannot cause an endless loop.
+    repaired: Vec<Discriminant<StartError>>,
+    has_tried_locally: bool,
+}
+
+enum State<M: RawStateMachine> {
+    /// The data directory is read next. A state machine is kept if the repair did not affect it.
+    Opening(Option<M>),
+    /// The cluster is determined next, and the storage is opened.
+    Discovering(M, Box<dyn Storage>, Box<Stored>),
+    Running(Box<Running<M>>),
+    Repairing(PendingRepair<M>),
+    Stopped,
+}
+
+/// The outcome of [`Node::step`].
+pub enum Step {
+    /// The next step can follow immediately.
+    Continue,
+    /// An engine is running.
+    Started,
+    /// A repair has begun.
+    FoundCorruption,
+    /// The repair is waiting for peers, for this reason. The next step follows after the delay.
+    Waiting(String, Duration),
+    /// The repair has moved data aside, or has fetched a snapshot.
+    Repaired,
+    /// The node has stopped, because the repair failed. The second field is the error that the
+    /// corruption caused, unless a running engine found it.
+    Abandoned(HealError, Option<StartError>),
+    /// The node has stopped, because of an error that no repair can resolve.
+    Failed(StartError),
+}
+
+impl<M: RawStateMachine> Node<M> {
+    /// Returns a node that has not opened anything yet. Without `healing`, corruption stops it.
+    pub fn new(bootstrap: Bootstrap, healing: Option<Healing>, status: Arc<SharedStatus>) -> Self {
+        Self {
+            state: State::Opening(None),
+            status,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
+            bootstrap,
+            healing,
+            probe_timeout: FIRST_PROBE,
+            repaired: Vec::new(),
+            has_tried_locally: false,
+        }
+    }
+
+    /// Takes the next step toward a running engine.
+    ///
+    /// # Panics
+    /// Panics if an engine is running.
+    pub fn step(&mut self, host: &mut impl Host<M>) -> Step {
+        let step = match mem::replace(&mut self.state, State::Stopped) {
+            State::Opening(machine) => self.read_directory(machine, host),
+            State::Discovering(machine, storage, stored) => {
+                self.open(machine, storage, *stored, host)
+            }
+            State::Repairing(repair) => Ok(self.attempt(repair, host)),
+            State::Stopped => Ok(Step::Failed(StartError::Stopped(self.stop_reason()))),
+            State::Running(_) => panic!("engine should have been stopped"),
+        };
+        step.unwrap_or_else(|error| match Corruption::of_start(&error) {
+            Some(corruption) if self.may_repair(&error) => {
+                self.begin(corruption, Some(error), Work::MoveAside(None))
+            }
+            _ => Step::Failed(error),
+        })
+    }
+
+    /// Returns the running state, if the node is in it.
+    pub fn running(&self) -> Option<&Running<M>> {
+        match &self.state {
+            State::Running(running) => Some(running),
+            _ => None,
+        }
+    }
+
+    /// Returns the running state, if the node is in it.
+    pub fn running_mut(&mut self) -> Option<&mut Running<M>> {
+        match &mut self.state {
+            State::Running(running) => Some(running),
+            _ => None,
+        }
+    }
+
+    /// Stops the engine, completes its requests, and begins a repair if the reason is corruption.
+    pub fn stop_engine(&mut self, reason: StopReason) {
+        self.status.engine_stopped(reason);
+        let state = mem::replace(&mut self.state, State::Stopped);
+        if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.healing.is_some())
+        {
+            self.repair(found);
+        }
+        if let State::Running(running) = state {
+            running.stop();
+        }
+    }
+
+    /// Returns why the last engine has stopped, or why none could start.
+    pub fn stop_reason(&self) -> StopReason {
+        self.status.stop_reason().unwrap_or(StopReason::Requested)
+    }
+
+    /// Returns the status, which outlives the node.
+    pub fn status(&self) -> &Arc<SharedStatus> {
+        &self.status
+    }
+
+    /// Begins a repair, while no engine is running.
+    pub fn repair(&mut self, corruption: Corruption) {
+        self.begin(corruption, None, Work::MoveAside(None));
+    }
+
+    /// Returns whether the next step may wait for a peer.
+    pub fn needs_peers(&self) -> bool {
+        match (&self.state, &self.healing) {
+            (State::Discovering(_, _, stored), _) => self.bootstrap.needs_peers(stored),
+            (State::Repairing(_), Some(healing)) => !matches!(healing.member_file(), Ok(None)),
+            _ => false,
+        }
+    }
+
+    /// Returns the corruption that is being repaired.
+    pub fn corruption(&self) -> Option<&Corruption> {
+        match &self.state {
+            State::Repairing(repair) => Some(&repair.corruption),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a repair is fetching a snapshot, for which the state machine stays open.
+    pub fn is_fetching(&self) -> bool {
+        matches!(&self.state, State::Repairing(repair) if matches!(repair.work, Work::Fetch(..)))
+    }
+
+    fn read_directory(
+        &mut self,
+        machine: Option<M>,
+        host: &mut impl Host<M>,
+    ) -> Result<Step, StartError> {
+        self.healing.iter().try_for_each(Healing::check_directory)?;
+        let machine = machine.map_or_else(|| host.create_machine(), Ok);
+        let machine = machine.map_err(|error| match error {
+            StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),
+            error => StartError::Storage(error),
+        })?;
+        let file = self
+            .healing
+            .as_ref()
+            .map_or(Ok(None), Healing::member_file)?;
+        // Any of the other initial members may still have the data of the existing cluster.
+        self.bootstrap.waits_for_all |= file.is_some();
+        let storage = host.storage();
+        let identity = storage.identity()?;
+        let directory = Directory::of(identity.as_ref(), &machine)?;
+        let stored = Box::new(Stored {
+            identity,
+            directory,
+            file,
+        });
+        self.state = State::Discovering(machine, storage, stored);
+        Ok(Step::Continue)
+    }
+
+    fn open(
+        &mut self,
+        mut machine: M,
+        storage: Box<dyn Storage>,
+        mut stored: Stored,
+        host: &mut impl Host<M>,
+    ) -> Result<Step, StartError> {
+        let (bootstrap, healing) = (&self.bootstrap, self.healing.as_ref());
+        let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
+        let (directory_id, join) = (host.new_directory_id(), || host.join());
+        let expected = bootstrap.identify(&mut stored, &peers, healing, directory_id, join)?;
+        let replica = match StartingReplica::open(storage, &expected, &mut machine, host.now()) {
+            Ok(replica) => replica,
+            Err(error) => return self.repair_with(machine, error, host),
+        };
+        let has_lost_log = stored.directory != Directory::Log;
+        if let Some(file) = stored
+            .file
+            .as_mut()
+            .filter(|it| has_lost_log && !it.is_repairing())
+        {
+            file.begin_repair("its data directory was empty".into(), unix_time(host), None);
+        }
+        let is_recovered = expected.cluster != replica.identity().cluster;
+        let started = self.start(replica, machine, stored.file, is_recovered, host);
+        Ok(started.map_or_else(Step::Failed, |()| Step::Started))
+    }
+
+    fn start(
+        &mut self,
+        replica: StartingReplica,
+        machine: M,
+        file: Option<MemberFile>,
+        is_recovered: bool,
+        host: &mut impl Host<M>,
+    ) -> Result<(), StartError> {
+        let (bootstrap, status, identity) = (&self.bootstrap, &self.status, replica.identity());
+        let config = Config {
+            witness: M::Kind::IS_WITNESS,
+            ..bootstrap.config(identity)
+        };
+        let members = bootstrap.first_contacts(identity, is_recovered);
+        let healing = self.healing.clone();
+        let member_file = healing.map(|it| MemberFileWriter::new(it, identity.clone(), file));
+        let (mut engine, mut workers) = host.create_engine(replica, machine, config)?;
+        engine.configure_addresses(host.now(), bootstrap.advertised.clone(), &members);
+        workers.files.snapshots = staged(workers.snapshots.clone(), workers.applier.machine());
+        workers.files.observer = Some(status.observer.clone());
+        workers.scrubber.observer = Some(status.observer.clone());
+        workers.applier.observer = Some(status.observer.clone());
+
+        let repair = member_file.as_ref().and_then(MemberFileWriter::last_repair);
+        status.engine_started(&engine, &workers.applier, repair.clone());
+        if let Some(repair) = repair.filter(|it| it.ended.is_none()) {
+            status.emit(&Event::Healing(repair));
+        }
+        host.start_workers(workers, member_file)?;
+        let scrub_interval = self.healing.as_ref().map(|it| it.options.scrub_interval);
+        let peers = bootstrap.foreign_peers.clone();
+        let running = Running::new(host.now(), engine, status.clone(), peers, scrub_interval);
+        self.state = State::Running(Box::new(running));
+        self.repaired.clear();
+        self.has_tried_locally = false;
+        Ok(())
+    }
+
+    /// Begins a repair that needs the state machine, or returns the error if there is none.
+    fn repair_with(
+        &mut self,
+        machine: M,
+        error: StartError,
+        host: &mut impl Host<M>,
+    ) -> Result<Step, StartError> {
+        match &error {
+            _ if !self.may_repair(&error) => Err(error),
+            StartError::Storage(StorageError::Corrupt(text)) if self.repair_log(&machine, text) => {
+                self.state = State::Opening(Some(machine));
+                Ok(Step::Continue)
+            }
+            StartError::Corrupt(text) => {
+                let storage = host.storage();
+                let identity = storage.identity()?.ok_or_else(|| error.clone())?;
+                let mut missing = Box::new(MissingState::open(storage, &identity)?);
+                missing.snapshots = staged(missing.snapshots, &machine);
+                let corruption = Corruption::State(text.clone());
+                Ok(self.begin(corruption, Some(error), Work::Fetch(missing, machine)))
+            }
+            _ => Err(error),
+        }
+    }
+
+    /// Returns whether the log was repaired without any peer. This is tried once per start.
+    fn repair_log(&mut self, machine: &M, cause: &str) -> bool {
+        let (Some(healing), false) = (
+            &self.healing,
+            mem::replace(&mut self.has_tried_locally, true),
+        ) else {
+            return false;
+        };
+        let (id, outcome) = (
+            self.bootstrap.settings.id,
+            healing.drop_corrupt_prefix(machine),
+        );
+        match &outcome {
+            Ok(true) => {
+                tracing::warn!(%id, "dropped corrupt entries that were already applied: {cause}")
+            }
+            Ok(false) => {}
+            Err(error) => tracing::info!(%id, %error, "cannot repair the log locally"),
+        }
+        matches!(outcome, Ok(true))
+    }
+
+    fn may_repair(&self, error: &StartError) -> bool {
+        self.healing.is_some() && !self.repaired.contains(&discriminant(error))
+    }
+
+    fn begin(&mut self, corruption: Corruption, error: Option<StartError>, work: Work<M>) -> Step {
+        let action = match work {
+            Work::Fetch(..) => "fetches the state from another member",
+            Work::MoveAside(_) => "attempts a repair",
+        };
+        tracing::warn!(id = %self.bootstrap.settings.id, "{corruption}; this member {action}");
+        self.probe_timeout = SLOW_PROBE;
+        self.backoff.reset();
+        self.repaired.extend(error.as_ref().map(discriminant));
+        self.state = State::Repairing(PendingRepair {
+            corruption,
+            error,
+            work,
+        });
+        Step::FoundCorruption
+    }
+
+    fn attempt(&mut self, mut repair: PendingRepair<M>, host: &impl Host<M>) -> Step {
+        let healing = self.healing.as_ref().ok_or(HealError::Alone);
+        match healing.and_then(|it| repair.attempt(it, &host.peers(), unix_time(host))) {
+            Ok(()) => {
+                self.state = State::Opening(match repair.work {
+                    Work::Fetch(_, machine) => Some(machine),
+                    Work::MoveAside(_) => None,
+                });
+                Step::Repaired
+            }
+            Err(HealError::Waiting(reason)) => {
+                self.publish_waiting(&repair.corruption, reason.clone());
+                self.state = State::Repairing(repair);
+                Step::Waiting(reason, self.backoff.advance())
+            }
+            Err(error) => Step::Abandoned(error, repair.error),
+        }
+    }
+
+    fn publish_waiting(&self, corruption: &Corruption, reason: String) {
+        if self.status.stop_reason().is_none() {
+            // No engine has run, so only the member file describes the cluster.
+            if let Some(Ok(Some(file))) = self.healing.as_ref().map(Healing::member_file) {
+                self.status
+                    .set_cluster(file.identity.cluster, &file.members);
+            }
+            self.status.engine_stopped(corruption.stop_reason());
+        }
+        self.status.set_waiting(reason);
+    }
+}
+
+fn unix_time<M: RawStateMachine>(host: &impl Host<M>) -> Duration {
+    Duration::from_nanos(host.now().wall)
+}

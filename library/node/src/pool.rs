@@ -1,0 +1,204 @@
+//! Threads that start on demand, and their bounded job queue.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{io, thread};
+
+// The documentation of `Client` states these limits.
+const QUEUED_MAX: usize = 4096;
+const QUEUED_BYTES_MAX: usize = 64 << 20;
+
+/// Blocking work.
+pub type Job = Box<dyn FnOnce() + Send>;
+
+/// The reason why a job was dropped.
+#[derive(Debug)]
+pub enum SubmitError {
+    /// The queue is full.
+    Full,
+    /// The pool has no thread, and cannot start one.
+    NoThread(io::Error),
+}
+
+/// A pool that runs jobs in FIFO order, on threads that are started on demand.
+pub struct Pool {
+    name: &'static str,
+    threads_max: usize,
+    /// The idle time after which a thread exits, so that a pool needs no explicit shutdown.
+    idle_timeout: Duration,
+    state: Mutex<State>,
+    has_job: Condvar,
+    thread_exited: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// The queued jobs, with their sizes in bytes.
+    jobs: VecDeque<(Job, usize)>,
+    bytes: usize,
+    threads: usize,
+    /// The number of threads that are waiting for a job.
+    idle: usize,
+    is_finishing: bool,
+}
+
+impl Pool {
+    /// Returns a pool whose threads exit after they have been idle for `idle_timeout`.
+    pub fn new(name: &'static str, threads_max: usize, idle_timeout: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            threads_max,
+            idle_timeout,
+            state: Mutex::default(),
+            has_job: Condvar::new(),
+            thread_exited: Condvar::new(),
+        })
+    }
+
+    /// Returns a pool that keeps its threads only during a burst.
+    pub fn on_demand(name: &'static str, threads_max: usize) -> Arc<Self> {
+        Self::new(name, threads_max, Duration::from_millis(20))
+    }
+
+    /// Queues a job, or drops it if the queue is full or no thread can run it.
+    pub fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), SubmitError> {
+        let mut state = self.lock();
+        // Accept an oversized job if the queue is empty. The job then fails with a permanent error
+        // when it runs, whereas `Full` would suggest that a retry could succeed.
+        let is_over_bytes = !state.jobs.is_empty() && state.bytes + bytes > QUEUED_BYTES_MAX;
+        if state.jobs.len() >= QUEUED_MAX || is_over_bytes {
+            return Err(SubmitError::Full);
+        }
+        state.jobs.push_back((job, bytes));
+        if let Err(error) = self.wake(&mut state) {
+            state.jobs.pop_back();
+            return Err(SubmitError::NoThread(error));
+        }
+        state.bytes += bytes;
+        Ok(())
+    }
+
+    /// Queues jobs that must not be lost. The caller limits the number of such jobs, and calls this
+    /// periodically, because it also retries a thread that could not be started.
+    pub fn push(self: &Arc<Self>, jobs: impl IntoIterator<Item = Job>) {
+        let mut state = self.lock();
+        state.jobs.extend(jobs.into_iter().map(|job| (job, 0)));
+        if !state.jobs.is_empty() {
+            if let Err(error) = self.wake(&mut state) {
+                tracing::warn!(%error, "cannot start the thread {}; retrying", self.name);
+            }
+        }
+    }
+
+    /// Blocks until all jobs have completed and all threads are exiting.
+    pub fn finish(&self) {
+        let mut state = self.lock();
+        state.is_finishing = true;
+        self.has_job.notify_all();
+        let waited = self.thread_exited.wait_while(state, |it| it.threads > 0);
+        // Jobs remain only if no thread could be started for them.
+        let jobs = std::mem::take(&mut waited.unwrap_or_else(PoisonError::into_inner).jobs);
+        jobs.into_iter().for_each(|(job, _)| job());
+    }
+
+    /// Wakes or starts a thread for the queued jobs. Fails if the pool is left without a thread.
+    fn wake(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        if state.jobs.len() > state.idle && state.threads < self.threads_max {
+            let pool = self.clone();
+            let thread = thread::Builder::new().name(self.name.into());
+            match thread.spawn(move || pool.work()) {
+                Ok(_) => state.threads += 1,
+                Err(error) if state.threads == 0 => return Err(error),
+                // An existing thread will run the job.
+                Err(_) => {}
+            }
+        }
+        self.has_job.notify_one();
+        Ok(())
+    }
+
+    fn work(&self) {
+        while let Some(job) = self.next_job() {
+            // Catch panics from a custom transport or encoding. The job's `Pending` is still
+            // completed, because the job is dropped during unwinding.
+            drop(catch_unwind(AssertUnwindSafe(job)));
+        }
+    }
+
+    /// Waits for the next job. If `None` is returned, the calling thread has been removed from the
+    /// pool and must exit.
+    fn next_job(&self) -> Option<Job> {
+        let mut state = self.lock();
+        state.idle += 1;
+        let must_wait = |state: &mut State| state.jobs.is_empty() && !state.is_finishing;
+        let waited = self
+            .has_job
+            .wait_timeout_while(state, self.idle_timeout, must_wait);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.idle -= 1;
+        let Some((job, bytes)) = state.jobs.pop_front() else {
+            state.threads -= 1;
+            self.thread_exited.notify_all();
+            return None;
+        };
+        state.bytes -= bytes;
+        Some(job)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(20);
+    const THREADS_MAX: usize = 32;
+
+    #[test]
+    fn serial_pool_finishes_its_jobs_in_order() {
+        let (pool, (sender, done)) = (Pool::on_demand("test", 1), channel());
+        for number in 0..100 {
+            let sender = sender.clone();
+            pool.push([Box::new(move || sender.send(number).unwrap()) as Job]);
+        }
+        pool.finish();
+        assert!(done.try_iter().eq(0..100));
+        assert_eq!(pool.lock().threads, 0);
+    }
+
+    #[test]
+    fn threads_and_queue_are_bounded() {
+        let (pool, gate) = (
+            Pool::new("test", THREADS_MAX, DEADLINE),
+            Arc::new(Mutex::new(())),
+        );
+        let closed = gate.lock().expect("lock should not be poisoned");
+        let (started, starts) = channel();
+        let submit = |bytes| {
+            let (gate, started) = (gate.clone(), started.clone());
+            let job = move || {
+                started.send(()).expect("receiver should outlive the jobs");
+                drop(gate.lock());
+            };
+            pool.submit(bytes, Box::new(job))
+        };
+        for _ in 0..THREADS_MAX {
+            submit(0).unwrap();
+            assert_eq!(starts.recv_timeout(DEADLINE), Ok(()));
+        }
+        submit(QUEUED_BYTES_MAX).unwrap();
+        assert!(matches!(submit(1), Err(SubmitError::Full)));
+        (1..QUEUED_MAX).for_each(|_| submit(0).unwrap());
+        assert!(matches!(submit(0), Err(SubmitError::Full)));
+        assert_eq!(pool.lock().threads, THREADS_MAX);
+        drop(closed);
+        (0..QUEUED_MAX).for_each(|_| assert_eq!(starts.recv_timeout(DEADLINE), Ok(())));
+    }
+}

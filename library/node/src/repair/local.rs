@@ -1,0 +1,49 @@
+//! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
+
+use little_raft_core::{Position, SnapshotMeta};
+use little_raft_engine::error::StorageError;
+use little_raft_engine::persisted_meta;
+use little_raft_engine::raw::{Kind, RawStateMachine};
+use little_raft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
+
+use super::{HealError, Healing};
+use crate::storage::open_failed;
+
+impl Healing {
+    /// Compacts the log up to the member's state, and returns whether that removed the corruption.
+    /// The member keeps its vote and all later entries, so it remains a voter.
+    pub(crate) fn drop_corrupt_prefix<M: RawStateMachine>(
+        &self,
+        machine: &M,
+    ) -> Result<bool, HealError> {
+        let (disk, dir) = (&*self.disk, &self.log_dir);
+        let Some(own) = Wal::identity(disk, dir).map_err(open_failed)? else {
+            return Ok(false);
+        };
+        let state = match M::Kind::durable(machine) {
+            Some(_) => persisted_meta(machine, &SnapshotMeta::default())?.0,
+            None => self.newest_intact_snapshot(own.directory_id)?,
+        };
+        // The state of another cluster may end at the same position.
+        let member = state.membership.member(own.replica);
+        if member.is_none_or(|it| it.directory_id != Some(own.directory_id)) {
+            return Ok(false);
+        }
+        Ok(drop_corrupt_prefix(disk, dir, own.directory_id, &state).map_err(open_failed)?)
+    }
+
+    fn newest_intact_snapshot(&self, directory_id: u64) -> Result<SnapshotMeta, StorageError> {
+        let store = SnapshotStore::open(
+            self.disk.clone(),
+            &self.log_dir.join("snapshots"),
+            directory_id,
+        );
+        let newest = store
+            .and_then(|it| it.newest(Position::default()))
+            .map_err(StorageError::fatal)?;
+        Ok(newest
+            .snapshot
+            .map(|it| it.base().clone())
+            .unwrap_or_default())
+    }
+}

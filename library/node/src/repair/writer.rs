@@ -1,0 +1,160 @@
+//! Keeps the member file of a running member up to date, and completes its repair.
+
+use std::io;
+use std::time::{Duration, UNIX_EPOCH};
+
+use little_raft_core::{Identity, Membership};
+use little_raft_engine::error::StopReason;
+use little_raft_engine::event::{Event, Repair};
+
+use super::member_file::{MemberFile, RepairRecord};
+use super::{DAMAGED, DUPLICATE, Healing};
+use crate::status::SharedStatus;
+
+/// The writer of a running member's member file.
+pub struct MemberFileWriter {
+    pub(crate) healing: Healing,
+    pub(crate) identity: Identity,
+    pub(crate) file: Option<MemberFile>,
+    /// The membership of the last update, unless that has failed.
+    written: Option<Membership>,
+    has_failed: bool,
+}
+
+impl MemberFileWriter {
+    /// Creates a writer from the member file that was read at startup.
+    pub fn new(healing: Healing, identity: Identity, file: Option<MemberFile>) -> Self {
+        let file = file.filter(|file| file.identity.replica == identity.replica);
+        Self {
+            healing,
+            identity,
+            file,
+            written: None,
+            has_failed: false,
+        }
+    }
+
+    /// Records the membership and the stop reason of a replica. Returns `false` if a write has
+    /// failed, and must be repeated. `now` is the time since the Unix epoch.
+    pub fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
+        let own = status.get();
+        let members = Membership {
+            timing: Some(own.timing),
+            ..own.membership()
+        };
+        if self.written.as_ref() != Some(&members) {
+            let events = self.update(members.clone(), now);
+            events.iter().for_each(|event| status.emit(event));
+            status.set_repair(self.last_repair());
+            self.written = (!self.has_failed).then_some(members);
+        }
+        own.stopped.iter().for_each(|reason| self.stopped(reason));
+        !self.has_failed
+    }
+
+    /// Returns the membership that was last recorded, unless its write has failed.
+    pub fn written(&self) -> Option<&Membership> {
+        self.written.as_ref()
+    }
+
+    /// Returns the latest repair, which may still be in progress.
+    pub fn last_repair(&self) -> Option<Repair> {
+        Some(self.describe(self.file.as_ref()?.repairs.last()?))
+    }
+
+    /// Records `members` if they bind this data directory, and completes a repair once the member
+    /// has regained its role. `members.instance` must be the committed instance id. Returns the
+    /// events to report.
+    pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+        let mut events = self.adopt(members, now);
+        let file = self.file.iter();
+        let warnings = Vec::from_iter(file.flat_map(|file| self.healing.write_member_file(file)));
+        let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
+        if !had_failed {
+            events.extend(warnings.into_iter().map(Event::Warning));
+        }
+        events
+    }
+
+    /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
+    /// and a duplicate cluster must not start again.
+    fn stopped(&self, reason: &StopReason) {
+        match reason {
+            StopReason::Removed => self.healing.remove_outer_copy(),
+            StopReason::ClusterConflict { peer } => {
+                if let Err(error) = self.healing.write_marker(DUPLICATE, peer.0) {
+                    tracing::warn!(%error, "cannot record that this cluster is a duplicate");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+        let own = members.member(self.identity.replica);
+        let own = own.filter(|own| own.directory_id == Some(self.identity.directory_id));
+        let Some(own) = own.filter(|_| members.instance.is_some()) else {
+            return Vec::new();
+        };
+        let has_role = !own.promote_when_caught_up && own.role == own.next_role;
+        let is_former =
+            |file: &MemberFile| file.is_repairing() && file.members.instance != members.instance;
+        let mut events = Vec::new();
+        if self.file.as_ref().is_some_and(is_former) {
+            match self.preserve_old_data(now) {
+                Ok(text) => events.push(Event::Warning(text)),
+                // Leave the repair unfinished, because finishing it would delete the data.
+                Err(error) => {
+                    let text = format!("cannot preserve the data of the former cluster: {error}");
+                    return vec![Event::Warning(text)];
+                }
+            }
+        }
+        let mut file = MemberFile {
+            identity: self.identity.clone(),
+            members,
+            is_mounted: self.healing.is_mounted(),
+            repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
+        };
+        if has_role {
+            events.extend(self.end_repair(&mut file, now));
+        }
+        self.file = Some(file);
+        events
+    }
+
+    /// Renames the old data of a repair that ends in another cluster, so that it is never deleted.
+    /// It may be the last copy of the former cluster's data. Returns a message for the operator.
+    fn preserve_old_data(&self, now: Duration) -> io::Result<String> {
+        let text = "this member now belongs to a new cluster, without the data of the former one";
+        let dir = &self.healing.log_dir;
+        let kept = dir.join(format!("former-cluster-{}", now.as_millis()));
+        match self.healing.disk.rename(&dir.join(DAMAGED), &kept) {
+            Ok(()) => Ok(format!("{text}; its old data is in {}", kept.display())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(text.into()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {
+        let Some(repair) = file.repairs.last_mut().filter(|it| it.ended.is_none()) else {
+            return Vec::new();
+        };
+        repair.ended = Some(now);
+        let mut events = vec![Event::Healing(self.describe(repair))];
+        let old_data = self.healing.log_dir.join(DAMAGED);
+        if let Err(error) = self.healing.disk.remove_dir(&old_data) {
+            let text = format!("cannot delete {}: {error}", old_data.display());
+            events.push(Event::Warning(text));
+        }
+        events
+    }
+
+    fn describe(&self, record: &RepairRecord) -> Repair {
+        let mut repair = Repair::new(record.cause.clone(), UNIX_EPOCH + record.began);
+        repair.ended = record.ended.map(|ended| UNIX_EPOCH + ended);
+        let old_data = record.old_data.as_ref();
+        repair.old_data = old_data.map(|name| self.healing.log_dir.join(name));
+        repair
+    }
+}

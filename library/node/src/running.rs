@@ -1,0 +1,203 @@
+//! The running state of a node: an engine, its batching, its timers and its shutdown.
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use little_raft_core::{Input, InstanceId, Now};
+use little_raft_engine::error::StopReason;
+use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{Engine, EngineInput, EngineOutputs, FileWork, Scheduler};
+
+use crate::bootstrap::ForeignPeers;
+use crate::input::NodeInput;
+use crate::jobs::{Job, JobTimer};
+use crate::status::SharedStatus;
+
+/// The maximum time that a stopping leader waits for a leadership transfer, because there may be no
+/// replica that can take over.
+const TRANSFER_MAX: Duration = Duration::from_millis(500);
+/// The interval at which a replica with an empty log checks its cluster, and at which a failed
+/// write of the member file is retried.
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// The longest backoff between two scans while corruption is being repaired in place.
+const RESCAN_MAX: Duration = Duration::from_secs(60);
+/// The time for which requests for a job are collected, so that a peer cannot keep it running.
+const REQUEST_DELAY: Duration = Duration::from_millis(100);
+/// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
+/// sender's own timeout is shorter.
+const ABANDONED: Duration = Duration::from_secs(120);
+
+/// A node whose engine is running. A driver calls [`step`](Self::step), starts the I/O in the
+/// outputs, and passes the rest to [`publish`](Self::publish).
+pub struct Running<M: RawStateMachine> {
+    /// The engine.
+    pub engine: Engine<M>,
+    scheduler: Scheduler<M>,
+    status: Arc<SharedStatus>,
+    foreign_peers: ForeignPeers,
+    /// The timers of the jobs that this node has.
+    timers: Vec<JobTimer>,
+    scrub_interval: Duration,
+    /// The membership version and the instance id for which the member file was last updated.
+    recorded: Option<(u64, Option<InstanceId>)>,
+    /// The reason of a requested stop, and the deadline of its leadership transfer.
+    stopping: Option<(StopReason, u64)>,
+}
+
+impl<M: RawStateMachine> Running<M> {
+    /// `scrub_interval` is `None` without self-healing.
+    pub(crate) fn new(
+        now: Now,
+        engine: Engine<M>,
+        status: Arc<SharedStatus>,
+        foreign_peers: ForeignPeers,
+        scrub_interval: Option<Duration>,
+    ) -> Self {
+        let mut timers = vec![JobTimer::new(Job::PauseSnapshot, RETRY_MAX)];
+        if let Some(interval) = scrub_interval {
+            timers.push(JobTimer::new(Job::RecordMembers, RETRY_MAX));
+            timers.push(JobTimer::new(Job::CheckCluster, RETRY_MAX));
+            timers.push(JobTimer::new(Job::Scrub, interval.min(RESCAN_MAX)));
+        }
+        let mut running = Self {
+            engine,
+            scheduler: Scheduler::default(),
+            status,
+            foreign_peers,
+            timers,
+            scrub_interval: scrub_interval.unwrap_or(Duration::MAX),
+            recorded: None,
+            stopping: None,
+        };
+        running.schedule(now, Job::Scrub, running.scrub_interval);
+        if running.engine.raft().last().index == 0 {
+            running.schedule(now, Job::CheckCluster, RETRY_MAX);
+        }
+        running
+    }
+
+    /// Returns the monotonic time at which [`step`](Self::step) must be called without an input.
+    pub fn deadline(&self) -> Option<u64> {
+        let jobs = self.timers.iter().filter_map(JobTimer::deadline);
+        let stop = self.stopping.as_ref().map(|(_, deadline)| *deadline);
+        jobs.chain(stop)
+            .chain(self.scheduler.deadline(&self.engine))
+            .min()
+    }
+
+    /// Returns the time until which only [urgent](NodeInput::is_urgent) inputs need a step.
+    pub fn batch_deadline(&self, now: u64) -> Option<u64> {
+        self.scheduler.batch_deadline(&self.engine, now)
+    }
+
+    /// Handles the inputs, and fires the engine's timers.
+    pub fn step(
+        &mut self,
+        now: Now,
+        inputs: impl IntoIterator<Item = NodeInput<M>>,
+    ) -> EngineOutputs<M> {
+        let mut others = Vec::new();
+        let for_engine = inputs.into_iter().filter_map(|input| match input {
+            NodeInput::Engine(input) => Some(input),
+            other => {
+                others.push(other);
+                None
+            }
+        });
+        self.scheduler.step(&mut self.engine, now, for_engine);
+        others.into_iter().for_each(|input| self.handle(now, input));
+        let outputs = self.engine.take_outputs(now);
+        if outputs
+            .files
+            .iter()
+            .any(|it| matches!(it, FileWork::Chunk(..)))
+        {
+            self.timer(Job::PauseSnapshot)
+                .for_each(|it| it.due_at = None);
+            self.schedule(now, Job::PauseSnapshot, ABANDONED);
+        }
+        outputs
+    }
+
+    /// Publishes the status and the events, completes the requests, and returns the jobs to start.
+    ///
+    /// # Errors
+    /// Returns the reason for which the driver must [stop the engine](crate::Node::stop_engine).
+    pub fn publish(&mut self, now: Now, outputs: EngineOutputs<M>) -> Result<Vec<Job>, StopReason> {
+        let (engine, raft) = (&self.engine, self.engine.raft());
+        self.status
+            .update(raft, engine.rejected_by(), engine.time_ahead());
+        outputs.events.iter().for_each(|it| self.status.emit(it));
+        outputs.ended.wake_all();
+        let latest = (raft.membership().version, raft.instance());
+        if mem::replace(&mut self.recorded, Some(latest)) != Some(latest) {
+            self.schedule(now, Job::RecordMembers, Duration::ZERO);
+        }
+        for address in outputs.foreign_peers {
+            self.foreign_peers.add(address);
+            self.schedule(now, Job::CheckCluster, REQUEST_DELAY);
+        }
+        if let Some(reason) = outputs.stop.or_else(|| self.poll_stop(now)) {
+            return Err(reason);
+        }
+        let timers = self.timers.iter_mut();
+        Ok(timers.filter_map(|it| it.poll(now.monotonic)).collect())
+    }
+
+    /// Completes all pending requests.
+    pub(crate) fn stop(mut self) {
+        let cause = self.status.unavailable();
+        let is_removed = self.status.stop_reason() == Some(StopReason::Removed);
+        self.engine.stop(cause, is_removed).wake_all();
+        self.scheduler.drain().for_each(|input| cause.reject(input));
+    }
+
+    fn handle(&mut self, now: Now, input: NodeInput<M>) {
+        match input {
+            NodeInput::Engine(_) => unreachable!("scheduler should receive the engine's inputs"),
+            NodeInput::Stop(reason) => self.begin_stop(now, reason),
+            NodeInput::Request(job) => self.schedule(now, job, REQUEST_DELAY),
+            NodeInput::Finished(job, is_complete) => {
+                self.timer(job)
+                    .for_each(|it| it.finished(now.monotonic, is_complete));
+                if job == Job::Scrub {
+                    self.schedule(now, job, self.scrub_interval);
+                }
+            }
+        }
+    }
+
+    fn schedule(&mut self, now: Now, job: Job, delay: Duration) {
+        self.timer(job)
+            .for_each(|it| it.schedule(now.monotonic, delay));
+    }
+
+    fn timer(&mut self, job: Job) -> impl Iterator<Item = &mut JobTimer> {
+        self.timers.iter_mut().filter(move |it| it.job == job)
+    }
+
+    /// Transfers leadership, so that the followers do not have to wait for an election timeout.
+    fn begin_stop(&mut self, now: Now, reason: StopReason) {
+        let raft = self.engine.raft();
+        let is_unused = raft.last().index == 0 && raft.leader().is_none();
+        match &mut self.stopping {
+            // A leader has been found since the check.
+            _ if reason == StopReason::WrongCluster && !is_unused => {}
+            // A failure takes precedence, because it must be reported.
+            Some((earlier @ StopReason::Requested, _)) => *earlier = reason,
+            Some(_) => {}
+            None => {
+                let wait = raft.config().timing.election.min(TRANSFER_MAX);
+                self.stopping = Some((reason, now.monotonic + wait.as_nanos() as u64));
+                let transfer = Input::TransferLeadership(None);
+                self.engine.step(now, EngineInput::Raft(transfer));
+            }
+        }
+    }
+
+    fn poll_stop(&mut self, now: Now) -> Option<StopReason> {
+        let is_due = |deadline| now.monotonic >= deadline || !self.status.get().has_successor();
+        Some(self.stopping.take_if(|(_, deadline)| is_due(*deadline))?.0)
+    }
+}

@@ -1,0 +1,253 @@
+//! The public description of a replica's status.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use little_raft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
+use little_raft_engine::Versions;
+use little_raft_engine::error::{Rejected, StopReason, TransferError};
+use little_raft_engine::event::Repair;
+
+/// A snapshot of a replica's status, returned by `Replica::status`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The id of the replica.
+    pub id: ReplicaId,
+    /// The id of the cluster.
+    pub cluster_id: u64,
+    /// The committed instance id.
+    pub(crate) instance: Option<InstanceId>,
+    /// The hash of the cluster's token, or of the configured one until the membership has it.
+    pub(crate) token_hash: Option<u64>,
+    /// A counter that increases whenever leadership, membership, timing or an error changes, but
+    /// not when only the indices or the state of the network change.
+    pub revision: u64,
+    /// The cluster time, which is approximately the `Context::time` of a
+    /// command proposed now.
+    pub time: SystemTime,
+    /// The replica's Raft state, such as leader, follower or candidate.
+    pub state: State,
+    /// The current term.
+    pub term: u64,
+    /// The current leader, if known.
+    pub leader: Option<ReplicaId>,
+    /// The index of the last entry in the log.
+    pub last: u64,
+    /// The index of the last entry that this replica has synced to disk.
+    pub durable: u64,
+    /// The highest index that is known to be committed.
+    pub committed: u64,
+    /// The index of the last entry that the state machine has applied. This value is not meaningful
+    /// on a witness.
+    pub applied: u64,
+    /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
+    pub applied_term: u64,
+    /// The last index at which the state machine's digest matched
+    /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
+    pub last_matching_digest: u64,
+    /// The members of the cluster.
+    pub members: Arc<[Member]>,
+    /// The version of the membership, which increases with every change.
+    pub members_version: u64,
+    /// Whether this replica's role as a voter is committed. After adding or repairing a member,
+    /// wait for this and for a [`leader`](Self::leader) before taking down another one.
+    pub is_voter: bool,
+    /// The version of the state machine that is in effect at the
+    /// applied index. A witness applies nothing, so it always reports 0.
+    pub cluster_version: u32,
+    /// The members that prevent the cluster version from increasing, because they run an older
+    /// binary or are down. The list is empty unless some member has reported a higher version.
+    pub upgrade_blockers: Vec<ReplicaId>,
+    /// The configured timeouts of this replica.
+    pub timing: Timing,
+    /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
+    /// network is slow or elections fail.
+    pub election_timeout: Duration,
+    /// The cluster-wide timeouts, if they have been set.
+    pub cluster_timing: Option<Timing>,
+    /// The progress of each responsive follower, if this replica is the leader. Unreachable members
+    /// are omitted.
+    pub followers: Vec<Follower>,
+    /// The time since this replica was last in contact with the leader. On the leader, this is the
+    /// time since its last contact with a majority. The value is [`Duration::MAX`] if there has
+    /// been no contact since startup.
+    pub out_of_contact: Duration,
+    /// The maximum fsync latency of the log during the last one to two minutes.
+    pub flush: Duration,
+    /// The members to which the TCP transport has no connection, each with the last error.
+    pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
+    /// The most recent error with which a peer rejected a connection from this replica. This field
+    /// is set only while this replica has no leader.
+    pub rejected: Option<Rejected>,
+    /// The last repair, which may still be in progress.
+    pub repair: Option<Repair>,
+    /// The I/O error that is preventing entries from being applied. It is cleared when a retry
+    /// succeeds.
+    pub apply_error: Option<ApplyError>,
+    /// The reason why the last snapshot failed. The log keeps growing until a snapshot succeeds.
+    pub snapshot_error: Option<Arc<str>>,
+    /// The reason why the replica has stopped permanently. It remains `None` during a repair.
+    pub stopped: Option<StopReason>,
+}
+
+/// An I/O error from the state machine that has paused the application of
+/// entries.
+///
+/// The replica keeps replicating and voting, but its reads wait and may time out. A leader
+/// transfers leadership or, if no other replica is eligible, rejects proposals with
+/// `DiskFull` or
+/// `ApplyPaused`, depending on the error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ApplyError {
+    /// The index that is being applied, committed or restored.
+    pub index: u64,
+    /// The kind of the error.
+    pub kind: io::ErrorKind,
+    /// The message of the error.
+    pub message: Arc<str>,
+}
+
+impl ApplyError {
+    #[doc(hidden)]
+    pub fn new(index: u64, error: &io::Error) -> Self {
+        let (kind, message) = (error.kind(), error.to_string().into());
+        Self {
+            index,
+            kind,
+            message,
+        }
+    }
+}
+
+impl std::fmt::Display for ApplyError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { index, message, .. } = self;
+        write!(
+            f,
+            "applying is paused at index {index} until a retry succeeds: {message}"
+        )
+    }
+}
+
+/// The replication progress of a follower, as tracked by the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Follower {
+    /// The id of the follower.
+    pub id: ReplicaId,
+    /// The index of the last entry that the follower has synced to disk.
+    pub durable: u64,
+    /// Whether the follower needs a snapshot to catch up.
+    pub needs_snapshot: bool,
+    /// The number of bytes that the follower has stored of that snapshot.
+    pub snapshot_bytes: u64,
+    /// Whether the follower lacks entries, and has made no progress for five election timeouts.
+    pub is_stalled: bool,
+    /// The minimum round-trip time to the follower during the last second.
+    pub round_trip: Option<Duration>,
+}
+
+impl Status {
+    /// Returns the status of a replica that has not started.
+    pub(super) fn new(id: ReplicaId, timing: Timing) -> Self {
+        Self {
+            id,
+            cluster_id: 0,
+            instance: None,
+            token_hash: None,
+            is_voter: false,
+            revision: 0,
+            time: SystemTime::UNIX_EPOCH,
+            state: State::Follower,
+            term: 0,
+            leader: None,
+            last: 0,
+            durable: 0,
+            committed: 0,
+            applied: 0,
+            applied_term: 0,
+            last_matching_digest: 0,
+            members: Arc::default(),
+            members_version: 0,
+            cluster_version: 0,
+            upgrade_blockers: Vec::new(),
+            timing,
+            cluster_timing: None,
+            followers: Vec::new(),
+            out_of_contact: Duration::MAX,
+            flush: Duration::ZERO,
+            election_timeout: timing.election,
+            disconnected: BTreeMap::new(),
+            rejected: None,
+            repair: None,
+            apply_error: None,
+            snapshot_error: None,
+            stopped: None,
+        }
+    }
+
+    pub(super) fn set_membership(&mut self, membership: &Membership) {
+        self.members_version = membership.version;
+        self.members = membership.members.clone().into();
+        self.cluster_timing = membership.timing;
+    }
+
+    /// Returns whether the status has changed.
+    pub(super) fn set_versions(&mut self, versions: &Versions) -> bool {
+        let (version, blockers) = (versions.cluster(), versions.blockers());
+        let has_changed = (self.cluster_version, &self.upgrade_blockers) != (version, &blockers);
+        (self.cluster_version, self.upgrade_blockers) = (version, blockers);
+        has_changed
+    }
+
+    /// Returns the latest membership, with the committed instance id.
+    pub fn membership(&self) -> Membership {
+        Membership {
+            version: self.members_version,
+            members: self.members.to_vec(),
+            timing: self.cluster_timing,
+            instance: self.instance,
+            token_hash: self.token_hash,
+        }
+    }
+
+    /// Returns whether this replica is the leader and another member is eligible to replace it.
+    pub(crate) fn has_successor(&self) -> bool {
+        let could_lead = self.members.iter().filter(|member| could_lead(member));
+        self.state == State::Leader && could_lead.count() > 1
+    }
+
+    /// Returns whether the membership lists this replica as a witness.
+    pub fn is_witness(&self) -> bool {
+        let own = self.members.iter().find(|member| member.id == self.id);
+        own.is_some_and(|member| member.witness)
+    }
+
+    /// Checks that leadership can be transferred to `to`, or to any member if it is `None`.
+    #[doc(hidden)]
+    pub fn check_transfer(&self, to: Option<ReplicaId>) -> Result<(), TransferError> {
+        if self.state != State::Leader {
+            let leader = self.leader;
+            return Err(TransferError::NotLeader { leader });
+        }
+        let Some(id) = to else {
+            let has_successor = self.has_successor();
+            return has_successor
+                .then_some(())
+                .ok_or(TransferError::NoOtherCandidate);
+        };
+        match self.members.iter().find(|member| member.id == id) {
+            Some(member) if member.witness => Err(TransferError::Witness { id }),
+            Some(member) if could_lead(member) => Ok(()),
+            _ => Err(TransferError::NotAVoter { id }),
+        }
+    }
+}
+
+fn could_lead(member: &Member) -> bool {
+    member.role == Some(Role::Voter) && !member.witness
+}
