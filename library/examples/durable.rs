@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use little_raft::error::{StartError, StorageError};
+use little_raft::error::StartError;
 use little_raft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
 };
@@ -22,7 +22,7 @@ struct Counter {
 
 impl Counter {
     /// Opens the state in `dir`, and distinguishes corruption from I/O errors.
-    fn open(dir: &Path) -> Result<Self, StorageError> {
+    fn open(dir: &Path) -> io::Result<Self> {
         // A killed process may not have synced the directory.
         sync_dir(dir)?;
         let mut counter = Self {
@@ -31,11 +31,12 @@ impl Counter {
         };
         match fs::read(dir.join("counter")) {
             Ok(file) => {
-                let corrupt = || StorageError::Corrupt("the counter file is corrupt".into());
+                let corrupt =
+                    || io::Error::new(io::ErrorKind::InvalidData, "the counter is corrupt");
                 (counter.total, counter.stored) = parse(&file).ok_or_else(corrupt)?;
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
         Ok(counter)
     }

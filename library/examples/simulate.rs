@@ -2,15 +2,10 @@
 mod common;
 
 use common::Counter;
-use little_raft::raw::Encoding;
 use little_raft_sim::{Chance, simulate};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let workload = |chance: &mut Chance<'_>| {
-        let command: u64 = chance.below(10);
-        let encoded = (Encoding::MESSAGE_PACK.encode)(&command);
-        encoded.expect("a number should be encodable").to_vec()
-    };
+    let workload = |chance: &mut Chance<'_>| chance.below(10);
     let passed = simulate(Counter::default, workload, 1..=20)?;
     println!("{} runs passed", passed.seeds);
     Ok(())

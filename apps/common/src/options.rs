@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::error::{StartError, StorageError};
+use little_raft::error::StartError;
 use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
@@ -116,7 +116,7 @@ impl ReplicaOptions {
         &self,
         name: &str,
         old_files: &[&str],
-        open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+        open: impl FnMut(&Path) -> std::io::Result<M> + Send + 'static,
     ) -> Result<Started<M>, Box<dyn Error>> {
         self.reject_old_layout(old_files)?;
         self.start(name, |builder| match self.archive.archive_url {

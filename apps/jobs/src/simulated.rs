@@ -1,12 +1,11 @@
 //! Simulation test: all replicas must have the same jobs despite crashes and message loss.
 
-use little_raft::raw::RawStateMachine;
-use little_raft_sim::{Chance, simulate};
+use little_raft_sim::{Chance, Simulation};
 
 use crate::job::{Client, Schedule};
 use crate::machine::{Command, Machine};
 
-fn command(chance: &mut Chance<'_>) -> Vec<u8> {
+fn command(chance: &mut Chance<'_>) -> Command {
     let client = Client {
         replica: 1,
         connection: chance.below(3),
@@ -19,7 +18,7 @@ fn command(chance: &mut Chance<'_>) -> Vec<u8> {
         delay,
         time_to_run: 1 + chance.below(4) as u32,
     };
-    let command = match chance.below(14) {
+    match chance.below(14) {
         0..=3 => Command::Put {
             tube,
             order,
@@ -48,11 +47,12 @@ fn command(chance: &mut Chance<'_>) -> Vec<u8> {
             seconds: delay,
         },
         _ => Command::Leave { client },
-    };
-    (Machine::COMMAND_ENCODING.encode)(&command).unwrap().into()
+    }
 }
 
 #[test]
 fn replicas_agree_on_all_jobs() {
-    simulate(Machine::default, command, 1..=20).unwrap();
+    Simulation::new(Machine::default, command)
+        .run_all(1..=20)
+        .unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use apps_common::{ArchiveHandle, Metrics};
+use apps_common::{ArchiveHandle, Metrics, Restorable};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -14,9 +14,9 @@ use tempfile::TempDir;
 use tower::ServiceExt;
 
 use crate::logs::Retention;
-use crate::machine::LocalState;
+use crate::machine::{LocalState, Machine};
 use crate::router;
-use crate::service::{Service, open};
+use crate::service::Service;
 use crate::users::Users;
 
 const HOUR: u64 = 3_600 * 1_000_000_000;
@@ -46,7 +46,7 @@ impl Client {
             .options(|options| options.recorder_bytes = 0)
             .storage(MemoryStorage::new())
             .cluster(MemoryCluster::new().link(1))
-            .start_durable(move |dir| Ok(open(dir)?.with_local(shared.clone())));
+            .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
         let metrics = Metrics::new(dir.path());
         let started = (replica.unwrap(), ArchiveHandle::default(), metrics);
         let service = Service::new(started, local, keep);

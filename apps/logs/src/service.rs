@@ -1,18 +1,17 @@
 //! A replica of the log store and the state that its connections share.
 
 use std::error::Error;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, Recoverable, ReplicaOptions, Restorable, Started,
     propose_options, unix_nanos,
 };
 use little_raft::Replica;
-use little_raft::error::{ProposeError, ReadError, StartError, StorageError};
+use little_raft::error::{ProposeError, ReadError, StartError};
 use little_raft::raw::{DurableStateMachine, Position};
 use little_raft::status::Status;
 use sha2::{Digest, Sha256};
@@ -72,14 +71,6 @@ impl Recoverable for Machine {
     }
 }
 
-/// Opens the state in `dir`. Only corruption is reported as [`StorageError::Corrupt`].
-pub fn open(dir: &Path) -> Result<Machine, StorageError> {
-    Machine::create(dir).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
-        _ => error.into(),
-    })
-}
-
 impl Service {
     /// Starts the replica.
     ///
@@ -92,7 +83,7 @@ impl Service {
         };
         let started = loop {
             let local = local.clone();
-            let factory = move |dir: &Path| Ok(open(dir)?.with_local(local.clone()));
+            let factory = move |dir: &Path| Ok(Machine::create(dir)?.with_local(local.clone()));
             match options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, factory) {
                 // Startup needs disk space to restore a snapshot that was received before the
                 // restart.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fs, io};
 
+use apps_common::Restorable;
 use little_raft::Context;
-use little_raft::error::StorageError;
 use little_raft::raw::{
     Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot,
 };
@@ -18,7 +18,6 @@ use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{Retention, SelectError};
 use crate::machine::{Machine, Push, SAVE_EVERY};
-use crate::service;
 
 fn open(disk: &SimDisk) -> Machine {
     let files = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
@@ -286,12 +285,13 @@ fn undecodable_command_pauses_applying() {
 #[test]
 fn io_errors_are_not_reported_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || service::open(dir.path());
+    let open =
+        || Machine::create(dir.path()).map_err(|error| error.kind() == io::ErrorKind::InvalidData);
     let machine = open().unwrap();
-    assert!(matches!(open(), Err(StorageError::Fatal(_))), "locked");
+    assert!(matches!(open(), Err(false)), "locked");
     drop(machine);
     fs::write(dir.path().join("state"), "not what was written").unwrap();
-    assert!(matches!(open(), Err(StorageError::Corrupt(_))));
+    assert!(matches!(open(), Err(true)));
 }
 
 #[test]

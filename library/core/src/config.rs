@@ -91,6 +91,7 @@ impl Config {
 
 /// The heartbeat interval and election timeout of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Timing {
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,

@@ -141,6 +141,8 @@ pub enum Change {
     SetAddress(ReplicaId, String),
     /// Changes a member's leadership priority.
     SetPriority(ReplicaId, u32),
+    /// Changes a member's metadata.
+    SetMetadata(ReplicaId, String),
     /// Binds a member to the id of its data directory, so that the cluster can detect if the
     /// directory is later wiped or replaced.
     Bind(ReplicaId, u64),

@@ -103,6 +103,7 @@ impl Membership {
                 self.member_mut(*id)?.address.clone_from(address);
             }
             Change::SetPriority(id, priority) => self.member_mut(*id)?.priority = *priority,
+            Change::SetMetadata(id, data) => self.member_mut(*id)?.metadata.clone_from(data),
             Change::Bind(id, directory_id) => {
                 self.member_mut(*id)?.directory_id = Some(*directory_id);
             }

@@ -184,6 +184,7 @@ pub enum ChangeError {
 
 /// The server states of Raft Figure 4, plus the pre-vote phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum State {
     /// Following a leader, or waiting for one.
     Follower,

@@ -21,6 +21,7 @@ pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
 /// assert_eq!(ReplicaId::from(0xfef9_d099_72e2_65e7).to_string(), "fef9d09972e265e7");
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReplicaId(pub u64);
 
 impl From<u64> for ReplicaId {
@@ -50,6 +51,7 @@ impl fmt::Display for ReplicaId {
 /// assert_eq!(newer.to_string(), "3@2");
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Position {
     /// The term in which a leader appended the entry.
     pub term: u64,
@@ -181,6 +183,7 @@ pub struct HardState {
 
 /// The role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Role {
     /// A member that votes and counts toward majorities.
     Voter,
@@ -191,6 +194,7 @@ pub enum Role {
 
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Member {
     /// The member's replica id.
     pub id: ReplicaId,
@@ -214,6 +218,8 @@ pub struct Member {
     /// until full replicas have them. A witness counts toward majorities like any other voter. If
     /// it is elected, it transfers leadership as soon as it can. This field never changes.
     pub witness: bool,
+    /// Data of the application, such as the member's client address. It is empty by default.
+    pub metadata: String,
 }
 
 impl Member {
@@ -229,6 +235,7 @@ impl Member {
             replaces: None,
             priority: 0,
             witness: false,
+            metadata: String::new(),
         }
     }
 
@@ -243,6 +250,7 @@ impl Member {
 
 /// The members of a cluster and their shared settings. The paper calls this a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Membership {
     /// The version, which increases by one with every change.
     pub version: u64,

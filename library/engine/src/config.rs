@@ -32,6 +32,8 @@ pub struct EngineConfig {
     /// The interval at which the leader starts a comparison of state digests, if the state machine
     /// provides them.
     pub digest_interval: Duration,
+    /// The version beyond which this replica does not let the cluster version increase.
+    pub version_max: u32,
     /// Whether to measure write latency and round-trip times.
     pub is_observed: bool,
 }
@@ -49,6 +51,7 @@ impl Default for EngineConfig {
             held_bytes_max: 1 << 30,
             snapshot_rate: None,
             digest_interval: Duration::from_secs(20),
+            version_max: u32::MAX,
             is_observed: false,
         }
     }

@@ -14,7 +14,9 @@ use little_raft_core::{Entry, Position, codec_struct};
 /// assert_eq!(entry.to_string(), "17@3:09c1f4e2");
 /// # Ok::<(), std::io::Error>(())
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub struct EntryId {
     /// The entry's index and term.
     pub position: Position,

@@ -55,6 +55,7 @@ use std::time::Duration;
 use little_raft_core::Now;
 
 pub use crate::pending::{Abandoned, Responder, Wait};
+pub use addresses::ADDRESS_BYTES_MAX;
 pub use config::EngineConfig;
 pub use context::Context;
 pub use engine::Engine;
@@ -87,7 +88,7 @@ pub use snapshots::stream::{ChunkWriter, FullSnapshot, read_with};
 pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
-pub use state_machine::StateMachine;
+pub use state_machine::{Queryable, StateMachine};
 pub use unavailable::Unavailable;
 
 /// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are

@@ -6,6 +6,7 @@ use std::fmt;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
@@ -15,8 +16,9 @@ use std::time::{Duration, Instant};
 /// [`wait`](Self::wait).
 ///
 /// The operation runs whether or not the `Pending` is polled, and dropping the `Pending` does not
-/// cancel the operation. A `Pending` always resolves, even if the replica stops or panics.
-#[must_use = "dropping this discards the result, but does not cancel the operation"]
+/// cancel the operation, except for a read that has not run yet. A `Pending` always resolves, even if
+/// the replica stops or panics.
+#[must_use = "dropping this discards the result, and cancels only a read"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,
 }
@@ -126,6 +128,12 @@ impl<T, E> Future for Pending<T, E> {
     }
 }
 
+impl<T, E> Drop for Pending<T, E> {
+    fn drop(&mut self) {
+        self.slot.is_dropped.store(true, Ordering::Relaxed);
+    }
+}
+
 impl<T, E> fmt::Debug for Pending<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pending")
@@ -158,7 +166,7 @@ impl<T, E: Abandoned> Responder<T, E> {
 
     /// Returns whether the result can still be received.
     pub fn is_awaited(&self) -> bool {
-        Arc::strong_count(self.slot()) > 1
+        !self.slot().is_dropped.load(Ordering::Relaxed)
     }
 
     fn slot(&self) -> &Arc<Slot<Result<T, E>>> {
@@ -182,6 +190,8 @@ pub trait Wait<E> {
     fn set_timeout_error(&self, error: E);
     /// Returns whether the operation has timed out.
     fn is_over(&self) -> bool;
+    /// Returns whether the operation has neither timed out nor been dropped by its caller.
+    fn is_awaited(&self) -> bool;
 }
 
 impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Responder<T, E> {
@@ -197,6 +207,10 @@ impl<T: Send + 'static, E: Abandoned + Send + 'static> Wait<E> for Responder<T, 
 
     fn is_over(&self) -> bool {
         self.slot().is_over()
+    }
+
+    fn is_awaited(&self) -> bool {
+        !self.slot().is_over() && Responder::is_awaited(self)
     }
 }
 
@@ -239,6 +253,8 @@ impl<T, E: Abandoned> fmt::Debug for Responder<T, E> {
 }
 
 struct Slot<V> {
+    /// Whether the `Pending` has been dropped.
+    is_dropped: AtomicBool,
     stage: Mutex<SlotState<V>>,
 }
 
@@ -265,6 +281,7 @@ pub enum Wakeup {
 impl<V> Slot<V> {
     fn new() -> Self {
         Self {
+            is_dropped: AtomicBool::new(false),
             stage: Mutex::new(SlotState::Open(Wakeup::Nobody, None)),
         }
     }

@@ -65,7 +65,7 @@ impl ProposeOptions {
 }
 
 /// The result of an applied command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Committed<R> {
     /// The response of the state machine.

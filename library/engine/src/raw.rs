@@ -76,9 +76,9 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// instead.
     ///
     /// After an error, this replica stops applying later commands and retries the failed command
-    /// with backoff, so a failed attempt must be safe to repeat. The exception is
-    /// [`io::ErrorKind::InvalidData`], which means that the local state is corrupt and starts a
-    /// repair.
+    /// with backoff, so a failed attempt must be safe to repeat. There are two exceptions:
+    /// [`io::ErrorKind::InvalidData`] means that the local state is corrupt and starts a repair, and
+    /// a [`fatal`] error stops the replica.
     fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response>;
 
     /// Returns a consistent view of the current state. The library writes the view out in the
@@ -130,11 +130,21 @@ pub trait RawStateMachine: Sized + Send + 'static {
     }
 }
 
+/// Marks an error from [`RawStateMachine::apply`] as fatal, so that it stops the replica instead of
+/// being retried. Use it if the attempt is not safe to repeat, such as after a failed fsync.
+pub fn fatal(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::other(Fatal(error.into()))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(crate) struct Fatal(Box<dyn std::error::Error + Send + Sync>);
+
 /// A state machine that stores its state on disk, and resumes from that state after a restart.
 ///
 /// The library takes no periodic snapshots of such a state machine. It retains the log after the
 /// [`durable`](Self::durable) position, and requests a snapshot only for a lagging replica.
-/// `library/examples/durable.rs` is a complete example.
+/// `library/examples/kv` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
     /// `library`. This method is called after each batch, before the responses are returned to the
@@ -156,6 +166,32 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// If the previous process was killed, its writes may exist only in the page cache. The state
     /// machine should therefore sync its files and their directory when it opens them.
     fn durable(&self) -> (Position, LibraryState);
+
+    /// Makes the last [`commit`](Self::commit) durable. The library calls this method when it wants
+    /// to compact the log, and [`durable`](Self::durable) has not advanced by itself.
+    ///
+    /// The default does nothing, which suits a state machine that syncs each commit or syncs in the
+    /// background. The status reports a state machine that never becomes durable.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::InvalidData`] starts a repair, and any other error stops the replica.
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Declares that [`apply`](RawStateMachine::apply) stores each command in its own transaction,
+    /// together with [`Context::index`]. Returns the last index that it has stored, or zero.
+    ///
+    /// Keep that index apart from the arguments of [`commit`](Self::commit), which
+    /// [`durable`](Self::durable) must still return unchanged. After a crash between the two, the
+    /// library replays only its own state up to the index. A retry of one of those commands fails
+    /// with [`Settled`](crate::error::ProposeError::Settled) instead of being applied again.
+    ///
+    /// The index also covers earlier [timers](RawStateMachine::wake), so store their effects no later
+    /// than the next command. [`restore`](RawStateMachine::restore) must reset it to zero.
+    fn applied_index(&self) -> Option<u64> {
+        None
+    }
 
     /// Returns a [`Stager`], which lets a large snapshot be written to disk only once. Without a
     /// stager, the library first saves an incoming snapshot and then
@@ -214,6 +250,20 @@ pub trait Kind<M: RawStateMachine> {
         None
     }
 
+    /// Calls [`DurableStateMachine::sync`].
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from the state machine.
+    fn sync(_: &mut M) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Calls [`DurableStateMachine::applied_index`].
+    fn applied_index(_: &M) -> Option<u64> {
+        None
+    }
+
     /// Calls [`DurableStateMachine::stager`].
     fn stager(_: &M) -> Option<Arc<dyn Stager>> {
         None
@@ -238,6 +288,14 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
 
     fn durable(machine: &M) -> Option<(Position, LibraryState)> {
         Some(machine.durable())
+    }
+
+    fn sync(machine: &mut M) -> io::Result<()> {
+        machine.sync()
+    }
+
+    fn applied_index(machine: &M) -> Option<u64> {
+        machine.applied_index()
     }
 
     fn stager(machine: &M) -> Option<Arc<dyn Stager>> {

@@ -13,9 +13,10 @@ use little_raft_core::codec_struct;
 /// retry. A raw state machine needs a
 /// [`RESPONSE_ENCODING`](crate::raw::RawStateMachine::RESPONSE_ENCODING) for that.
 ///
-/// The cluster keeps up to 4,096 sessions, 1,024 responses per session and 1 MiB of responses in
-/// total. Beyond that, it evicts the least recently used session, whose commands then fail with
-/// [`SessionExpired`](crate::error::ProposeError::SessionExpired).
+/// The cluster keeps up to 4,096 sessions, with 1,024 responses each and 65,536 in total. Beyond
+/// that, it evicts the least recently used session, whose commands then fail with
+/// [`SessionExpired`](crate::error::ProposeError::SessionExpired). Beyond 1 MiB of responses, it
+/// discards the oldest ones, but still detects their retries.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/counter.rs"));
@@ -38,7 +39,7 @@ use little_raft_core::codec_struct;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Session {
     id: u64,
     next: u64,
@@ -94,7 +95,7 @@ impl Session {
 
 /// The key of one command in a [`Session`]. Store it with the command if you need to retry after
 /// your own process restarts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Once {
     /// The session's id.
     pub session: u64,

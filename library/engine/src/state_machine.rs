@@ -44,8 +44,12 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Commands, responses and the state are encoded as MessagePack with field names. A command whose
 /// encoding cannot be decoded is rejected when it is proposed. MessagePack cannot distinguish
 /// `Some(None)` or `Some(())` from `None`, so these values fail to encode. Encoding also fails if a
-/// value is nested more than 128 levels deep, or 256 levels for the state. To use another encoding
-/// or to keep the state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
+/// value is nested more than 128 levels deep, or 256 levels for the state.
+///
+/// serde encodes a `Vec<u8>` one number at a time, which is about ten times slower than a `String`.
+/// Mark such a field with `#[serde(with = "serde_bytes")]`, or use `serde_bytes::ByteBuf`.
+///
+/// To use another encoding or to keep the state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
 pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -169,6 +173,21 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     fn restore(&mut self, snapshot: Self) {
         *self = snapshot;
     }
+}
+
+/// A state machine that a `Client` can read, with typed queries.
+///
+/// A replica reads its own state with a closure, and needs no such trait. Replicas serve these
+/// queries only if they are started with `Builder::serve_queries`.
+pub trait Queryable: raw::RawStateMachine {
+    /// A request to read the state.
+    type Query: Serialize + DeserializeOwned + Send + 'static;
+    /// The result of a query.
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Answers a query. Like any read, it delays commands while it runs, and a panic fails only the
+    /// query.
+    fn query(&self, query: Self::Query) -> Self::Answer;
 }
 
 impl<M: StateMachine> raw::RawStateMachine for M {

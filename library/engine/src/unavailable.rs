@@ -12,6 +12,8 @@ pub enum Unavailable {
     Busy,
     /// The engine has stopped, and a repair will replace it.
     Repairing,
+    /// The replica has no cluster yet.
+    Idle,
     /// The replica has stopped.
     Stopped,
 }
@@ -24,6 +26,11 @@ impl Unavailable {
                 ProposeError::Repairing,
                 ReadError::Repairing,
                 MembersError::Repairing,
+            ),
+            Self::Idle => (
+                ProposeError::NoLeader,
+                ReadError::NoLeader,
+                MembersError::NoLeader,
             ),
             Self::Stopped => (
                 ProposeError::Stopped,

@@ -2,7 +2,7 @@
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 pub struct Counter(pub u64);
 
 impl StateMachine for Counter {

@@ -104,11 +104,12 @@ mod replica;
 mod runtime;
 mod serving;
 mod subscription;
+mod transfer;
 mod transport;
 mod witness;
 
 pub use little_raft_engine::pending::Pending;
-pub use little_raft_engine::{Context, StateMachine};
+pub use little_raft_engine::{Context, Queryable, StateMachine};
 
 pub use builder::Builder;
 pub use client::Client;

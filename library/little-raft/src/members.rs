@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use little_raft_core::{Change, ReplicaId, Timing};
-use little_raft_core::{Member, Role};
-
+use little_raft_core::{Change, Member, ReplicaId, Role, Timing};
 use little_raft_engine::error::MembersError;
+
+/// The size limit of metadata, which is part of every membership entry and snapshot.
+const METADATA_BYTES_MAX: usize = 4 << 10;
 
 /// A set of membership changes that
 /// [`Replica::change_members`](crate::Replica::change_members) applies atomically.
@@ -54,19 +55,19 @@ impl MemberChange {
     ///
     /// The new member needs an unused id and an empty data directory. A replica that starts with
     /// [`Builder::join`](crate::Builder::join) adds itself.
-    pub fn add(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
+    pub fn add(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.join(id, address, Role::Voter, false)
     }
 
     /// Adds a learner, which receives the log but does not vote until it is
     /// [promoted](Self::promote).
-    pub fn add_learner(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
+    pub fn add_learner(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.join(id, address, Role::Learner, false)
     }
 
     /// Adds a [witness](crate::cluster::Witness), which votes once it has caught up, as with
     /// [`add`](Self::add).
-    pub fn add_witness(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
+    pub fn add_witness(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.join(id, address, Role::Voter, true)
     }
 
@@ -79,11 +80,11 @@ impl MemberChange {
         self,
         old: impl Into<ReplicaId>,
         new: impl Into<ReplicaId>,
-        address: impl Into<String>,
+        address: impl ToString,
     ) -> Self {
         self.with(Change::Add(Member {
             replaces: Some(old.into()),
-            ..Member::voter(new, address)
+            ..Member::voter(new, address.to_string())
         }))
     }
 
@@ -107,8 +108,8 @@ impl MemberChange {
 
     /// Changes the address of a member. This is not needed for a replica that restarts with
     /// [`Builder::address`](crate::Builder::address).
-    pub fn set_address(self, id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
-        self.with(Change::SetAddress(id.into(), address.into()))
+    pub fn set_address(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
+        self.with(Change::SetAddress(id.into(), address.to_string()))
     }
 
     /// Sets the leadership priority of a member, which defaults to 0.
@@ -127,6 +128,12 @@ impl MemberChange {
     /// ```
     pub fn set_priority(self, id: impl Into<ReplicaId>, priority: u32) -> Self {
         self.with(Change::SetPriority(id.into(), priority))
+    }
+
+    /// Sets the [metadata](Member::metadata) of a member, such as its client address. It is limited
+    /// to 4 KiB. The member may be added by the same change.
+    pub fn set_metadata(self, id: impl Into<ReplicaId>, metadata: impl ToString) -> Self {
+        self.with(Change::SetMetadata(id.into(), metadata.to_string()))
     }
 
     /// Sets the timeouts of all replicas, including those that are added later.
@@ -197,6 +204,10 @@ impl MemberChange {
                 Change::Add(member) if member.id == ReplicaId(0) => {
                     return Err(MembersError::ZeroId);
                 }
+                Change::SetMetadata(_, data) if data.len() > METADATA_BYTES_MAX => {
+                    let (bytes, bytes_max) = (data.len(), METADATA_BYTES_MAX);
+                    return Err(MembersError::TooLarge { bytes, bytes_max });
+                }
                 Change::Add(Member { address, .. }) | Change::SetAddress(_, address) => address,
                 _ => continue,
             };
@@ -211,14 +222,14 @@ impl MemberChange {
     fn join(
         self,
         id: impl Into<ReplicaId>,
-        address: impl Into<String>,
+        address: impl ToString,
         role: Role,
         witness: bool,
     ) -> Self {
         self.with(Change::Add(Member {
             role: Some(role),
             witness,
-            ..Member::voter(id, address)
+            ..Member::voter(id, address.to_string())
         }))
     }
 

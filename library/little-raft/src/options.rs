@@ -52,6 +52,14 @@ pub struct Options {
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
     pub digest_interval: Duration,
 
+    /// The highest [cluster version](crate::StateMachine::VERSION) that this replica agrees to.
+    /// Defaults to no limit.
+    ///
+    /// Set it to the current version during an upgrade, so that the replicas can still be rolled
+    /// back after all of them run the new binary. The version increases once every replica has
+    /// restarted with a higher limit.
+    pub max_cluster_version: u32,
+
     /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
     /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
     /// value on all replicas.
@@ -84,6 +92,7 @@ impl Default for Options {
             cache_bytes: 32 << 20,
             segment_bytes: None,
             digest_interval: engine.digest_interval,
+            max_cluster_version: engine.version_max,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
             #[cfg(feature = "recorder")]
@@ -105,6 +114,7 @@ impl Options {
         raft.uncommitted_bytes_max = self.uncommitted_bytes;
         raft.cache_bytes_max = self.cache_bytes;
         engine.timeout = self.timeout;
+        engine.version_max = self.max_cluster_version;
         engine.held_bytes_max = self.catch_up_bytes;
         engine.snapshot_rate = self.snapshot_rate;
         engine.proposals_bytes_max = self.uncommitted_bytes;

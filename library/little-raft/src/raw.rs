@@ -8,7 +8,7 @@ pub use bytes::Bytes;
 pub use little_raft_core::{LeaderQuery, Position};
 pub use little_raft_engine::encoding::Encoding;
 pub use little_raft_engine::raw::{
-    Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager,
+    Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager, fatal,
 };
 
 pub use crate::export::ExportedSnapshot;

@@ -1,14 +1,12 @@
 //! The public handle to a running replica.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use little_raft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
-use little_raft_engine::error::{
-    MembersError, ProposeError, ReadError, StartError, StopReason, TransferError,
-};
+use little_raft_engine::error::{MembersError, ProposeError, ReadError, StartError, StopReason};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
@@ -16,7 +14,7 @@ use little_raft_engine::read::ClosureRead;
 use little_raft_engine::session::Session;
 use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
-    ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, TransferRequest, Waiter,
+    ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, Waiter,
 };
 use little_raft_node::Status;
 
@@ -42,7 +40,7 @@ pub struct Replica<M: RawStateMachine> {
 }
 
 /// The result of a stale read, with information about its freshness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Stale<T> {
     /// The value that the closure returned.
@@ -60,7 +58,11 @@ struct Handle<M: RawStateMachine> {
     command_bytes_max: usize,
     /// Whether addresses must have the form `host:port`.
     has_hosts: bool,
+    query_handler: Option<QueryHandler<M>>,
 }
+
+/// Answers an encoded query.
+pub(crate) type QueryHandler<M> = fn(&M, &Bytes) -> io::Result<Bytes>;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Proposes a command, and returns its response once it is committed and applied on this
@@ -182,12 +184,19 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
     /// another session. Unused sessions are eventually evicted.
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
+        self.session_command(&SessionCommand::Register)
+    }
+
+    pub(crate) fn session_command(
+        &self,
+        command: &SessionCommand,
+    ) -> Pending<Session, ProposeError> {
         let (answer, pending) = Responder::new();
         let waiter = Waiter::Session(answer);
         if M::RESPONSE_ENCODING.is_none() {
             waiter.fail(ProposeError::NoSessions);
         } else {
-            let payload = SessionCommand::Register.to_bytes();
+            let payload = command.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, waiter);
             self.runtime().input(EngineInput::Propose(proposal));
         }
@@ -198,7 +207,12 @@ impl<M: RawStateMachine> Replica<M> {
     /// any replica: it observes every command that was acknowledged before this call.
     ///
     /// Concurrent reads share one round of heartbeats. No commands are applied while the closure
-    /// runs, so it must return quickly and must not wait for a replica.
+    /// runs, so it must return quickly and must not wait for a replica. It does not run if the read
+    /// has timed out or the [`Pending`] was dropped.
+    ///
+    /// For long or concurrent reads, return a view of the state, such as a read transaction or an
+    /// `Arc` of immutable data, and do the work on your own thread. The view stays valid across
+    /// later commands, snapshots and repairs, but does not follow them, so take one per read.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -438,44 +452,6 @@ impl<M: RawStateMachine> Replica<M> {
         self.change_members(MemberChange::new().set_timing(timing))
     }
 
-    /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns
-    /// the id of the new leader.
-    ///
-    /// This method must be called on the leader. Proposals are delayed during the transfer.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replicas = three(&MemoryCluster::new());
-    /// let target = ReplicaId(2);
-    /// loop {
-    ///     let status = replicas[0].status_when(|status| status.leader.is_some()).wait()?;
-    ///     let leader = replicas.iter().find(|replica| Some(replica.id()) == status.leader);
-    ///     match leader.ok_or("unknown leader")?.transfer_leadership(Some(target)).wait() {
-    ///         Ok(new_leader) if new_leader == target => break,
-    ///         outcome => println!("retrying after {outcome:?}"),
-    ///     }
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns an error if this replica is not the leader, if the target is not eligible, or if no
-    /// other replica has become the leader after two election timeouts.
-    pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
-        let (answer, pending) = Responder::new();
-        match self.status().check_transfer(to) {
-            Ok(()) => {
-                let request = TransferRequest { to, answer };
-                let input = EngineInput::TransferLeadership(request);
-                self.runtime().input(input);
-            }
-            Err(error) => answer.send(Err(error)),
-        }
-        pending
-    }
-
     /// Applies a [`MemberChange`] through any replica, and returns the new membership once the
     /// change is committed and all new voters have been promoted.
     ///
@@ -544,13 +520,14 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.runtime.stop()
     }
 
-    /// Calls `find` to check the state machine for corruption. If `find` returns a description of
-    /// corruption, the replica starts a repair of the state, or stops if it cannot be repaired.
+    /// Reports corruption that a read has found. If `check` confirms it by failing with
+    /// [`InvalidData`](io::ErrorKind::InvalidData), the replica repairs its state, or stops if it
+    /// cannot be repaired.
     ///
-    /// `find` runs on the apply thread and inspects the current state machine, so a late report
-    /// about a previous state machine has no effect.
-    pub fn report_corruption(&self, find: impl FnOnce(&M) -> Option<String> + Send + 'static) {
-        self.runtime().report_corruption(find);
+    /// `check` runs on the apply thread and inspects the current state machine, so a late report
+    /// about a state that has since been replaced has no effect. It usually repeats the read.
+    pub fn report_corruption(&self, check: impl FnOnce(&M) -> io::Result<()> + Send + 'static) {
+        self.runtime().report_corruption(check);
     }
 
     /// Returns whether requests are currently rejected because of a repair. [`Status::revision`] is
@@ -575,16 +552,26 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.command_bytes_max
     }
 
+    pub(crate) fn query_handler(&self) -> Option<QueryHandler<M>> {
+        self.handle.query_handler
+    }
+
     pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
         &self.handle.runtime
     }
 
-    pub(crate) fn new(runtime: Arc<Runtime<M>>, command_bytes_max: usize, has_hosts: bool) -> Self {
+    pub(crate) fn new(
+        runtime: Arc<Runtime<M>>,
+        command_bytes_max: usize,
+        has_hosts: bool,
+        query_handler: Option<QueryHandler<M>>,
+    ) -> Self {
         Self {
             handle: Arc::new(Handle {
                 runtime,
                 command_bytes_max,
                 has_hosts,
+                query_handler,
             }),
         }
     }

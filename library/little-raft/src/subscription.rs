@@ -1,25 +1,23 @@
 //! A stream of committed commands.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_core::Stream;
 use little_raft_core::{Codec, Entry, EntryKind};
+use little_raft_engine::SessionCommand;
 use little_raft_engine::context::from_unix_nanos;
-use little_raft_engine::error::{ReadError, StopReason, StorageError};
+use little_raft_engine::error::{ReadError, StorageError};
 use little_raft_engine::pending::{Pending, block_on};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::session::Once;
-use little_raft_engine::{Applier, SessionCommand};
 
 use crate::replica::Replica;
-
-/// The number of bytes of entries that a subscription reads and buffers at a time.
-const BUFFER_BYTES: usize = 256 << 10;
+use crate::runtime::Entries;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Returns a stream of the committed commands in log order, starting at index `first`. It works
@@ -42,15 +40,16 @@ impl<M: RawStateMachine> Replica<M> {
         Subscription {
             replica: self.clone(),
             next: first.max(1),
-            buffer: VecDeque::new(),
-            step: Step::Idle,
+            buffer: Arc::default(),
+            delivered: 0,
+            request: None,
             has_ended: false,
         }
     }
 }
 
 /// A committed command, as delivered by a [`Subscription`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct LogItem<C> {
     /// The command's log index. Indices are not contiguous, because the log also contains internal
@@ -82,26 +81,13 @@ pub struct Subscription<M: RawStateMachine> {
     replica: Replica<M>,
     /// The index of the first entry that has not been read into the buffer.
     next: u64,
-    buffer: VecDeque<Entry>,
-    step: Step,
+    buffer: Arc<[Entry]>,
+    /// The number of entries in the buffer that have been delivered.
+    delivered: usize,
+    /// The request in flight. It is stored here rather than in a future, which makes `recv` cancel
+    /// safe.
+    request: Option<Pending<Entries, ReadError>>,
     has_ended: bool,
-}
-
-/// The request in flight. It is stored in the subscription rather than in a future, which makes
-/// `recv` cancel safe.
-enum Step {
-    Idle,
-    Waiting(Pending<(), StopReason>),
-    Reading(Pending<Batch, ReadError>),
-}
-
-/// The number of entries that were read, and the subset of those entries to deliver.
-struct Batch(u64, Vec<Entry>);
-
-fn without_rejected<M: RawStateMachine>(applier: &Applier<M>, mut entries: Vec<Entry>) -> Batch {
-    let count = entries.len() as u64;
-    entries.retain(|entry| !applier.has_rejected(entry.position.index));
-    Batch(count, entries)
 }
 
 impl<M: RawStateMachine> Subscription<M> {
@@ -135,50 +121,24 @@ impl<M: RawStateMachine> Subscription<M> {
         context: &mut Context<'_>,
     ) -> Poll<Result<LogItem<M::Command>, ReadError>> {
         loop {
-            match self.buffer.pop_front().map(decode::<M>) {
-                Some(Some(item)) => return Poll::Ready(item),
-                Some(None) => {}
-                None => {
-                    let step = ready!(self.poll_step(context));
-                    self.step = Step::Idle;
-                    self.step = step?;
+            while let Some(entry) = self.buffer.get(self.delivered) {
+                self.delivered += 1;
+                if let Some(item) = decode::<M>(entry.clone()) {
+                    return Poll::Ready(item);
                 }
+            }
+            let next = || self.replica.runtime().next_entries(self.next);
+            let entries = ready!(Pin::new(self.request.get_or_insert_with(next)).poll(context));
+            self.request = None;
+            match entries {
+                Ok((count, entries)) => {
+                    (self.next, self.buffer, self.delivered) = (self.next + count, entries, 0);
+                }
+                // The next request waits until the repair has finished.
+                Err(ReadError::Repairing) => {}
+                Err(error) => return Poll::Ready(Err(error)),
             }
         }
-    }
-
-    /// Completes the current step, and returns the next one.
-    fn poll_step(&mut self, context: &mut Context<'_>) -> Poll<Result<Step, ReadError>> {
-        let next = self.next;
-        Poll::Ready(Ok(match &mut self.step {
-            Step::Idle => {
-                let status = &self.replica.runtime().status;
-                Step::Waiting(status.when(move |status| (status.applied >= next).then_some(())))
-            }
-            Step::Waiting(applied) => {
-                ready!(Pin::new(applied).poll(context)).map_err(|_| ReadError::Stopped)?;
-                Step::Reading(self.replica.runtime().applied_entries(
-                    next,
-                    BUFFER_BYTES,
-                    without_rejected,
-                ))
-            }
-            Step::Reading(batch) => match ready!(Pin::new(batch).poll(context)) {
-                Ok(Batch(count, entries)) => {
-                    (self.next, self.buffer) = (next + count, entries.into());
-                    Step::Idle
-                }
-                // Wait until the repair has finished. The replica has no leader during a repair,
-                // and the repair may lower its applied index.
-                Err(ReadError::Repairing) => {
-                    let status = &self.replica.runtime().status;
-                    Step::Waiting(status.when(move |status| {
-                        (status.leader.is_some() && status.applied >= next).then_some(())
-                    }))
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            },
-        }))
     }
 }
 
@@ -193,7 +153,7 @@ fn decode<M: RawStateMachine>(entry: Entry) -> Option<Result<LogItem<M::Command>
         EntryKind::Command => (None, entry.payload),
         EntryKind::Session => match SessionCommand::from_bytes(entry.payload) {
             Ok(SessionCommand::Once(once, payload)) => (Some(once), payload),
-            Ok(SessionCommand::Register) => return None,
+            Ok(SessionCommand::Register | SessionCommand::Close(_)) => return None,
             Err(error) => return Some(Err(undecodable(&error))),
         },
         _ => return None,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use little_raft_core::message::Class;
 
@@ -23,6 +24,8 @@ struct Connection {
     sender: Option<(EndpointId, Class)>,
     /// Whether the connection has carried a message.
     is_used: bool,
+    /// When a connection for requests sent its last response, unless it has a new request.
+    idle_since: Option<Instant>,
 }
 
 impl Inbound {
@@ -33,19 +36,38 @@ impl Inbound {
             has_greeted: false,
             sender: None,
             is_used: false,
+            idle_since: None,
         };
         lock(&self.connections).insert(number, connection);
     }
 
-    /// Records the greeting of a connection for requests. Returns the number of such connections.
-    pub(crate) fn add_caller(&self, number: u64) -> usize {
+    /// Records the greeting of a connection for requests. Above `limit` such connections, closes the
+    /// one that has been idle for the longest time, and returns `false` if none is idle.
+    pub(crate) fn add_caller(&self, number: u64, limit: usize) -> bool {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {
             connection.has_greeted = true;
         }
-        let unknown = connections.values();
-        let unknown = unknown.filter(|one| one.has_greeted && one.sender.is_none());
-        unknown.count()
+        let callers = connections
+            .values()
+            .filter(|one| one.has_greeted && one.sender.is_none());
+        if callers.count() <= limit {
+            return true;
+        }
+        let idle = connections
+            .iter()
+            .filter_map(|(number, one)| Some((one.idle_since?, *number)));
+        let oldest = idle
+            .min()
+            .and_then(|(_, number)| connections.remove(&number));
+        oldest.inspect(close).is_some()
+    }
+
+    /// Records whether a connection for requests is waiting for its next request.
+    pub(crate) fn set_idle(&self, number: u64, is_idle: bool) {
+        if let Some(connection) = lock(&self.connections).get_mut(&number) {
+            connection.idle_since = is_idle.then(Instant::now);
+        }
     }
 
     /// Records the greeting of a connection for messages. Above `limit` such connections, closes the

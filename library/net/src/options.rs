@@ -36,7 +36,8 @@ pub struct Options {
     /// The time after which a dialer's reply in the TLS handshake is overdue. It applies only while
     /// `max_handshakes` is reached.
     pub handshake_round_trip: Duration,
-    /// The maximum number of incoming request connections. Additional connections are rejected.
+    /// The maximum number of incoming request connections. An additional one replaces an idle
+    /// connection, or else is rejected.
     pub max_callers: usize,
     /// The maximum number of incoming connections for messages, and of addresses to send to.
     pub max_peers: usize,

@@ -59,12 +59,12 @@ fn handle_connection(
     socket.end();
     let (inbound, options) = (&shared.inbound, &shared.options);
     match greeting.purpose {
-        Purpose::Call if inbound.add_caller(number) > options.max_callers => {
+        Purpose::Call if !inbound.add_caller(number, options.max_callers) => {
             let limit = options.max_callers;
             let text = format!("too many client connections (limit: {limit}); try another replica");
             drop(channel.write_all(&HandshakeReply::Rejected(text).encode()));
         }
-        Purpose::Call => answer_calls(stream, channel, shared),
+        Purpose::Call => answer_calls(number, stream, channel, shared),
         Purpose::Carry(class) => {
             inbound.add_peer(number, (greeting.endpoint, class), options.max_peers);
             serve(number, stream, channel, shared);
@@ -89,7 +89,7 @@ fn serve(number: u64, stream: &Stream, mut channel: impl Read + Write, shared: &
 }
 
 /// Serves the requests on a connection sequentially.
-fn answer_calls(stream: &Stream, mut channel: impl Read + Write, shared: &Shared) {
+fn answer_calls(number: u64, stream: &Stream, mut channel: impl Read + Write, shared: &Shared) {
     if !welcome(stream, &mut channel, shared) {
         return;
     }
@@ -97,11 +97,13 @@ fn answer_calls(stream: &Stream, mut channel: impl Read + Write, shared: &Shared
     let fault = loop {
         match frames.next(&mut channel) {
             Ok(request) => {
+                shared.inbound.set_idle(number, false);
                 let reply = shared.handler.call(request);
                 let reply = reply.map(|reply| channel.write_all(&frame::wrap(&reply)));
                 if !matches!(reply, Some(Ok(()))) {
                     return;
                 }
+                shared.inbound.set_idle(number, true);
             }
             Err(End::Fault(reason)) => break reason,
             Err(End::Closed) => return,

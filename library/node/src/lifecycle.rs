@@ -44,6 +44,10 @@ const FIRST_PROBE: Duration = Duration::from_secs(1);
 pub trait Host<M: RawStateMachine> {
     /// Creates or opens the state machine.
     fn create_machine(&mut self) -> Result<M, StorageError>;
+    /// Returns whether the state machine had files before the library first opened it.
+    fn has_existing_state(&self) -> bool {
+        false
+    }
     /// Returns the storage, which is not open yet.
     fn storage(&mut self) -> Box<dyn Storage>;
     /// Returns the replies of the peers that respond in time. Fails if the replica is stopping.
@@ -209,6 +213,17 @@ impl<M: RawStateMachine> Node<M> {
         }
     }
 
+    /// Returns whether the replica has no cluster, and must be [configured](Self::configure) before
+    /// the next step.
+    pub fn is_idle(&self) -> bool {
+        matches!(&self.state, State::Discovering(_, _, stored) if self.bootstrap.is_idle_with(stored))
+    }
+
+    /// Replaces the settings with which an idle replica finds its cluster.
+    pub fn configure(&mut self, bootstrap: Bootstrap) {
+        self.bootstrap = bootstrap;
+    }
+
     /// Returns the corruption that is being repaired.
     pub fn corruption(&self) -> Option<&Corruption> {
         match &self.state {
@@ -259,13 +274,19 @@ impl<M: RawStateMachine> Node<M> {
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
         let (bootstrap, healing) = (&self.bootstrap, self.healing.as_ref());
+        let imports = bootstrap.may_import();
+        if stored.directory == Directory::Empty && host.has_existing_state() && !imports {
+            return Err(StartError::ExistingState);
+        }
         let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
         let (directory_id, join) = (host.new_directory_id(), || host.join());
         let expected = bootstrap.identify(&mut stored, &peers, healing, directory_id, join)?;
-        let replica = match StartingReplica::open(storage, &expected, &mut machine, host.now()) {
-            Ok(replica) => replica,
-            Err(error) => return self.repair_with(machine, error, host),
-        };
+        let replica =
+            match StartingReplica::open_with(storage, &expected, &mut machine, host.now(), imports)
+            {
+                Ok(replica) => replica,
+                Err(error) => return self.repair_with(machine, error, host),
+            };
         let has_lost_log = stored.directory != Directory::Log;
         if let Some(file) = stored
             .file

@@ -277,7 +277,13 @@ impl Node {
     ///
     /// Returns an error if the transfer is rejected or times out.
     pub async fn move_leader(&self, to: ReplicaId) -> Result<(), Status> {
-        match self.replica.transfer_leadership(Some(to)).await {
+        // As in etcd, a follower does not forward the request.
+        let (status, replica) = (self.replica.status(), &self.replica);
+        let outcome = match status.leader {
+            Some(leader) if leader == status.id => replica.transfer_leadership(Some(to)).await,
+            leader => Err(TransferError::NotLeader { leader }),
+        };
+        match outcome {
             Ok(_) => Ok(()),
             Err(TransferError::NotLeader { leader }) if leader == Some(to) => Ok(()),
             Err(TransferError::TimedOut) if self.replica.status().stopped.is_some() => {

@@ -86,6 +86,7 @@ pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
         replaces: optional(u, id)?,
         priority: u.arbitrary()?,
         witness: u.arbitrary()?,
+        metadata: optional(u, address)?.unwrap_or_default(),
     })
 }
 

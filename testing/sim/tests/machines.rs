@@ -1,7 +1,7 @@
 //! Tests that the simulator detects buggy state machines and accepts correct ones.
 #![allow(missing_docs)]
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::Instant;
@@ -27,6 +27,7 @@ enum Bug {
 }
 
 /// A [`Histogram`] with one of these bugs.
+#[derive(PartialEq)]
 struct BuggyMachine(HashMap<u8, u64>, Bug);
 
 impl RawStateMachine for BuggyMachine {
@@ -99,7 +100,7 @@ fn each_bug_is_detected_and_diagnosed() {
 /// A UTF-8 command is shown as text.
 #[test]
 fn failure_shows_the_diverging_command() {
-    let command = |_: &mut Chance<'_>| "pay 5 to Zoë".into();
+    let command = |_: &mut Chance<'_>| "pay 5 to Zoë";
     let failed = simulate(
         || BuggyMachine(HashMap::new(), Bug::Clock),
         command,
@@ -261,4 +262,31 @@ fn missing_sync_in_durable_state_machine_is_detected() {
     };
     run(false, 1..=200).expect_err("simulation should fail");
     run(true, 1..=20).expect("simulation should pass");
+}
+
+/// A queue, which receives the jobs of a command in the order of a `HashSet` if it has the bug.
+#[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Queue<const HAS_BUG: bool>(Vec<u64>, HashSet<u64>);
+
+impl<const HAS_BUG: bool> little_raft::StateMachine for Queue<HAS_BUG> {
+    type Command = Vec<u64>;
+    type Response = ();
+
+    fn apply(&mut self, jobs: Vec<u64>, _: &Context) {
+        self.1.extend(&jobs);
+        self.0 = if HAS_BUG {
+            self.1.iter().copied().collect()
+        } else {
+            jobs
+        };
+    }
+}
+
+#[test]
+fn typed_states_are_compared_without_a_digest() {
+    let jobs = |chance: &mut Chance<'_>| vec![chance.below(50), chance.below(50)];
+    simulate(Queue::<false>::default, jobs, 1..=3).expect("the order of a set should not matter");
+    let failed =
+        simulate(Queue::<true>::default, jobs, 1..=3).expect_err("the queues should differ");
+    assert!(failed.what.contains("their states differ"), "{failed}");
 }

@@ -58,13 +58,8 @@ impl AdminCommand {
 
 fn move_leader(target: &Target, to: ReplicaId) -> Result<(), Box<dyn Error>> {
     let (client, report) = target.connect()?;
-    let leader = report
-        .members
-        .iter()
-        .find(|member| Some(member.id) == report.leader);
-    let leader = leader.ok_or("no leader is known; check `status`")?;
-    if leader.id != to {
-        let elected = client.transfer_leadership(&leader.address, to).wait()?;
+    if report.leader.ok_or("no leader is known; check `status`")? != to {
+        let elected = client.transfer_leadership(Some(to)).wait()?;
         if elected != to {
             return Err(format!("replica {elected} became the leader instead; try again").into());
         }

@@ -85,8 +85,11 @@ pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) 
 pub async fn step_down_on_slow_shutdown(api: Arc<Api>) {
     shutdown::draining().await;
     sleep(STEP_DOWN_DELAY).await;
-    // This fails on a follower or a sole replica, neither of which blocks other replicas.
-    let _ = api.service.replica.transfer_leadership(None).await;
+    let replica = &api.service.replica;
+    if replica.status().leader == Some(replica.id()) {
+        // This fails on a sole replica, which blocks no other replica.
+        let _ = replica.transfer_leadership(None).await;
+    }
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {

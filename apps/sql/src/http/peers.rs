@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_common::{Connector, HTTP_TIMEOUT, propose_options};
+use apps_common::{Connector, HTTP_TIMEOUT};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -11,13 +11,11 @@ use axum::http::{HeaderValue, Response};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use little_raft::cluster::ReplicaId;
+use little_raft::cluster::{Member, MemberChange, ReplicaId};
 use thiserror::Error;
 use tokio::time::sleep;
 
-use crate::files::write_queue::lock;
 use crate::service::Service;
-use crate::state::command::{Action, Command};
 
 /// The backoff between attempts to announce the port.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -40,14 +38,15 @@ pub enum PeerError {
     Lost(String),
 }
 
-/// Announces this replica's client port through the log.
+/// Announces this replica's client port in its metadata.
 pub async fn announce(service: Arc<Service>, port: u16) {
-    let replica = &service.replica;
-    let command = Command::from(Action::Listen(replica.id().0, port));
-    while replica
-        .propose_with(command.clone(), propose_options())
-        .await
-        .is_err()
+    let (replica, port) = (&service.replica, port.to_string());
+    let change = MemberChange::new().set_metadata(replica.id(), &port);
+    let is_announced = |member: &Member| member.id == replica.id() && member.metadata == port;
+    // The barrier ensures that the membership is current.
+    while replica.read(|_| ()).await.is_err()
+        || !replica.status().members.iter().any(is_announced)
+            && replica.change_members(change.clone()).await.is_err()
     {
         sleep(BACKOFF).await;
     }
@@ -68,9 +67,9 @@ impl Peers {
 
     /// Combines the host of the peer address with the announced client port.
     fn address(&self, id: ReplicaId) -> Option<String> {
-        let port = *lock(&self.service.state().catalog).ports.get(&id.0)?;
         let members = self.service.replica.status().members;
         let member = members.iter().find(|member| member.id == id)?;
+        let port: u16 = member.metadata.parse().ok()?;
         Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
     }
 

@@ -20,8 +20,6 @@ const STATEMENT_MAX: Duration = Duration::from_secs(30);
 pub struct Catalog {
     /// The databases, by name.
     pub databases: BTreeMap<String, Record>,
-    /// The client port of each replica.
-    pub ports: BTreeMap<u64, u16>,
     /// The time of the last entry that staged pages, in nanoseconds since the Unix epoch.
     pub staged_at: u64,
 }
@@ -63,7 +61,6 @@ impl Default for Catalog {
     fn default() -> Self {
         Self {
             databases: BTreeMap::from([(DEFAULT.to_owned(), Record::empty(0))]),
-            ports: BTreeMap::new(),
             staged_at: 0,
         }
     }

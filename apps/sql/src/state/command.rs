@@ -39,8 +39,6 @@ pub enum Action {
     Configure(String, NewSettings),
     /// Deletes a database.
     Delete(String),
-    /// Records a replica's client port.
-    Listen(u64, u16),
 }
 
 /// The final part of a change.

@@ -4,7 +4,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft::error::StorageError;
 use tokio::sync::watch;
 
 use crate::state::machine::{LocalState, Machine, Shared};
@@ -22,18 +21,18 @@ impl Factory {
     /// Closes the files of the previous state machine, and opens the state in `directory`.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] if the catalog is corrupt or lost, and other variants for I/O
+    /// [`io::ErrorKind::InvalidData`] if the catalog is corrupt or lost, and other kinds for I/O
     /// errors.
-    pub fn open(&self, directory: &Path) -> Result<Machine, StorageError> {
+    pub fn open(&self, directory: &Path) -> io::Result<Machine> {
         let previous = self.current.borrow().clone();
         if let Some(previous) = previous {
             previous.databases.close();
         }
         let mut machine = Machine::open(directory).map_err(|error| {
             if error.is_corruption() {
-                StorageError::Corrupt(error.to_string().into())
+                io::Error::new(io::ErrorKind::InvalidData, error.to_string())
             } else {
-                io::Error::from(error).into()
+                io::Error::other(error.to_string())
             }
         })?;
         machine.local = Arc::clone(&self.local);

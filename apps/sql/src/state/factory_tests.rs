@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::{fs, thread};
 
-use little_raft::error::StorageError;
-
 use crate::files::pages::PagesError;
 use crate::files::view::View;
 use crate::state::catalog::DEFAULT;
@@ -14,13 +12,19 @@ use crate::state::factory::Factory;
 #[test]
 fn io_errors_are_not_reported_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || Factory::default().open(dir.path());
+    let open = || {
+        Factory::default()
+            .open(dir.path())
+            .map(drop)
+            .unwrap_err()
+            .kind()
+    };
     let catalog = dir.path().join("catalog");
     fs::write(&catalog, "not what was written").unwrap();
-    assert!(matches!(open(), Err(StorageError::Corrupt(_))));
+    assert_eq!(open(), std::io::ErrorKind::InvalidData);
     fs::remove_file(&catalog).unwrap();
     fs::create_dir(&catalog).unwrap();
-    assert!(matches!(open(), Err(StorageError::Fatal(_))));
+    assert_eq!(open(), std::io::ErrorKind::Other);
 }
 
 #[test]

@@ -137,10 +137,6 @@ impl Machine {
             Action::Fork(source, name, settings) => self.fork(index, source, name, settings)?,
             Action::Configure(name, settings) => self.configure(name, settings),
             Action::Delete(name) => self.delete(name),
-            Action::Listen(replica, port) => {
-                lock(&self.shared.catalog).ports.insert(replica, port);
-                Outcome::Applied
-            }
         })
     }
 

@@ -1,11 +1,10 @@
 //! Tests that a change made on one replica is applied identically on all replicas.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
+use std::{fs, io};
 
 use apps_common::Restorable;
 use little_raft::Context;
@@ -589,7 +588,7 @@ fn empty_database_matches_the_one_that_sqlite_creates() {
 #[test]
 fn unknown_commands_do_not_decode() {
     let encoding = Machine::COMMAND_ENCODING;
-    let valid = (encoding.encode)(&Action::Listen(1, 1).into()).unwrap();
+    let valid = (encoding.encode)(&Action::Delete("a".into()).into()).unwrap();
     let other_format = [&[valid[0] + 1], &valid[1..]].concat();
     let other_action = vec![valid[0], 99, 0];
     for bytes in [Vec::new(), other_format, other_action] {

@@ -1,6 +1,8 @@
 //! The fields of the public types, in encoding order. Messages and private types list their fields
 //! next to their definitions.
 
+use alloc::string::String;
+
 use bytes::{Bytes, BytesMut};
 
 use crate::*;
@@ -17,6 +19,7 @@ codec_enum! {
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
         SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Readmit(id, last) = 7,
+        SetMetadata(id, metadata) = 8,
     }
     ChangeError as "change error" {
         InProgress = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
@@ -29,7 +32,6 @@ codec_enum! {
 codec_struct! {
     ReplicaId { 0 }
     Position { term, index }
-    Member { id, directory_id, address, role, next_role, promote_when_caught_up, replaces, priority, witness }
     Membership { version, members, timing, instance, token_hash }
     Timing { heartbeat, election }
     Identity { cluster, replica, directory_id, incarnation, initial_members }
@@ -153,5 +155,53 @@ codec_enum! {
         OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4,
         OtherInstance = 5,
         RolledBack = 6
+    }
+}
+
+const WITNESS: u8 = 1;
+const HAS_METADATA: u8 = 2;
+
+/// A byte of flags follows the fixed fields, and the metadata follows it unless it is empty.
+impl Codec for Member {
+    crate::wire_by_default!();
+
+    fn encode_as(&self, format: Format, out: &mut BytesMut) {
+        self.id.encode_as(format, out);
+        self.directory_id.encode_as(format, out);
+        self.address.encode_as(format, out);
+        (self.role, self.next_role, self.promote_when_caught_up).encode_as(format, out);
+        (self.replaces, self.priority).encode_as(format, out);
+        let has_metadata = !self.metadata.is_empty();
+        (u8::from(self.witness) * WITNESS + u8::from(has_metadata) * HAS_METADATA).encode(out);
+        if has_metadata {
+            self.metadata.encode_as(format, out);
+        }
+    }
+
+    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
+        let (id, directory_id, address) = Codec::decode_as(format, input)?;
+        let (role, next_role, promote_when_caught_up) = Codec::decode_as(format, input)?;
+        let (replaces, priority) = Codec::decode_as(format, input)?;
+        let flags = u8::decode(input)?;
+        let mut metadata = String::new();
+        if flags & HAS_METADATA != 0 {
+            metadata = Codec::decode_as(format, input)?;
+        }
+        if flags > WITNESS + HAS_METADATA || metadata.is_empty() == (flags >= HAS_METADATA) {
+            return Err(DecodeError::Unknown("member flags", flags.into()));
+        }
+        let witness = flags & WITNESS != 0;
+        Ok(Self {
+            id,
+            directory_id,
+            address,
+            role,
+            next_role,
+            promote_when_caught_up,
+            replaces,
+            priority,
+            witness,
+            metadata,
+        })
     }
 }

@@ -122,7 +122,7 @@ impl Any {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(8) {
+        match self.below(9) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
@@ -130,6 +130,7 @@ impl Any {
             4 => Change::SetPriority(self.id(), self.number() as u32),
             5 => Change::Bind(self.id(), self.number()),
             6 => Change::Readmit(self.id(), self.position()),
+            7 => Change::SetMetadata(self.id(), self.address()),
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -178,6 +179,7 @@ impl Any {
             replaces: self.maybe(Self::id),
             priority: self.number() as u32,
             witness: self.truth(),
+            metadata: self.maybe(Self::address).unwrap_or_default(),
         }
     }
 

@@ -36,7 +36,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const GUESTS_MAX: usize = 256;
 /// The length above which an address from a peer is ignored.
-const ADDRESS_BYTES_MAX: usize = 1024;
+pub const ADDRESS_BYTES_MAX: usize = 1024;
 
 /// The addresses of a replica and of its peers. All times are on the monotonic clock.
 #[derive(Debug)]

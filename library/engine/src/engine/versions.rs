@@ -32,11 +32,18 @@ impl<M: RawStateMachine> Engine<M> {
         self.versions.applied = versions;
     }
 
+    /// Returns the highest version that this replica agrees to. The limit only prevents an increase.
+    fn offered_version(&self) -> u32 {
+        let limit = self.config.version_max.max(self.versions.applied.cluster());
+        self.versions.binary.min(limit)
+    }
+
     /// Proposes the initial version if this replica is the leader of a new cluster. It must be
     /// called before the leader appends a proposal or sends a message.
     pub(super) fn propose_initial_version(&mut self, now: Now) {
+        let version = self.offered_version();
         let (reporter, raft) = (&mut self.versions, &self.raft);
-        if reporter.binary == 0 || reporter.initial_term == raft.term() {
+        if version == 0 || reporter.initial_term == raft.term() {
             return;
         }
         if raft.state() == State::Leader {
@@ -44,7 +51,7 @@ impl<M: RawStateMachine> Engine<M> {
             // Once the log contains a membership change, the initial version can no longer be set,
             // even if this replica has not applied that entry yet.
             if reporter.applied.is_unset() && raft.membership().version <= FIRST_MEMBERSHIP {
-                let command = VersionCommand::Initial(reporter.binary);
+                let command = VersionCommand::Initial(version);
                 self.propose_internal(now, EntryKind::Version, command.to_bytes());
             }
         }
@@ -55,7 +62,8 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn next_version_report(&self) -> Option<(Report, u64)> {
         let (reporter, config) = (&self.versions, self.raft.config());
         let applied = &reporter.applied;
-        let report = applied.missing_report(config.id, config.directory_id, reporter.binary)?;
+        let report =
+            applied.missing_report(config.id, config.directory_id, self.offered_version())?;
         // After a restart, the replica reapplies old entries, so its applied state may be far out
         // of date.
         let is_current = self.raft.term_at(self.applied.index) == Some(self.raft.term());

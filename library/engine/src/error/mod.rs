@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use little_raft_core::ConfigError;
 pub use little_raft_core::{ChangeError, DecodeError};
-use little_raft_core::{Position, ReplicaId};
+use little_raft_core::{ConfigError, Position, ReplicaId};
 use thiserror::Error;
 
 pub use self::client::ClientError;
-
 pub use self::propose::{ProposeError, UnknownCause};
 pub use self::start::StartError;
 pub use crate::entry_id::EntryId;
@@ -126,7 +124,7 @@ impl Abandoned for ReadError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// This replica is not the leader. Send the request to the leader instead.
+    /// This replica is not the leader, and cannot forward the request to one.
     #[error("this replica is not the leader; {}", leader_hint(*.leader))]
     NotLeader {
         /// The current leader, if known.
@@ -187,6 +185,14 @@ pub enum MembersError {
          used"
     )]
     ZeroId,
+    /// The metadata is too large.
+    #[error("metadata is too large ({bytes} bytes, limit: {bytes_max}); nothing was changed")]
+    TooLarge {
+        /// Its size in bytes.
+        bytes: usize,
+        /// The limit.
+        bytes_max: usize,
+    },
     /// The address is not valid for the built-in transport.
     #[error("invalid address {address:?}, expected host:port; nothing was changed")]
     BadAddress {

@@ -169,6 +169,12 @@ pub enum StartError {
          them, or move the whole data directory aside and restart"
     )]
     ForeignState,
+    /// A durable state machine contains data that the cluster's log does not account for.
+    #[error(
+        "the state machine contains data from outside the cluster; start this replica as the only \
+         initial member with `Builder::import`, or start it with an empty state directory"
+    )]
+    ExistingState,
     /// A durable state machine needs a data directory, but the replica uses a custom storage and
     /// has no data directory configured.
     #[error("a durable state machine needs a directory; set `data_dir`")]

@@ -10,7 +10,6 @@ pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteReje
 use little_raft_core::{Membership, Position, ReplicaId};
 
 use crate::error::StopReason;
-
 pub(crate) use text::explain;
 
 /// An event on a replica, including its cause. `Builder::observer` receives every event.
@@ -95,7 +94,7 @@ pub enum Stage {
 }
 
 /// One self-healing run on a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Repair {
     /// A description of the corruption or data loss.

@@ -36,6 +36,12 @@ const READ_BYTES_MAX: usize = 1 << 20;
 const DURABLE_EVERY_COUNT: u64 = 1_000;
 const DURABLE_EVERY_BYTES: usize = 4 << 20;
 
+/// The number of entries or bytes that are applied but not durable, from which the status reports
+/// that a state machine does not sync.
+const UNSYNCED_MAX: (u64, usize) = (100_000, 256 << 20);
+const NOT_SYNCED: &str = "the state machine does not become durable, so the log keeps growing; \
+                          implement `DurableStateMachine::sync`";
+
 /// The owner of the state machine, and the only component that modifies it.
 pub struct Applier<M: RawStateMachine> {
     state: Replicated<M>,
@@ -49,6 +55,8 @@ pub struct Applier<M: RawStateMachine> {
     /// polled.
     since_count: u64,
     since_bytes: usize,
+    /// The bytes applied since the durable index last advanced.
+    unsynced_bytes: usize,
     saving: bool,
     /// Set while an in-memory state is being copied or encoded for a snapshot.
     pub(crate) is_encoding: Arc<AtomicBool>,
@@ -229,6 +237,7 @@ impl<M: RawStateMachine> Applier<M> {
             snapshots,
             since_count: 0,
             since_bytes: 0,
+            unsynced_bytes: 0,
             saving: false,
             is_encoding: Arc::default(),
             snapshot_error: None,
@@ -315,6 +324,7 @@ impl<M: RawStateMachine> Applier<M> {
             // The request is repeated for as long as it is needed.
             ApplyWork::Persist(index) if self.saving || self.applied().index < index => {}
             ApplyWork::Persist(_) if self.state.is_durable() => {
+                self.state.sync()?;
                 done.applied = Some(self.report_durable());
             }
             ApplyWork::Persist(_) => done.job = self.take_snapshot(),
@@ -514,7 +524,7 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(Applied {
             index: self.state.position().index,
             bytes: self.since_bytes - before,
-            durable: self.durable_if_due(),
+            durable: self.durable_if_due()?,
             free_bytes: self.reader.free_bytes(),
             digest_report: self.state.take_digest_report(),
             is_comparison_due: self.state.is_comparison_due(),
@@ -591,7 +601,9 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     fn serve(&self, read: Box<dyn ReadTask<M>>) {
-        read.run(&self.state.machine, self.state.position().index);
+        if read.wait().is_awaited() {
+            read.run(&self.state.machine, self.state.position().index);
+        }
     }
 
     fn install(&mut self, base: &SnapshotMeta) -> Result<Applied, StopReason> {
@@ -678,18 +690,47 @@ impl<M: RawStateMachine> Applier<M> {
         self.shared_applied.store(index, Ordering::Release);
     }
 
-    fn durable_if_due(&mut self) -> Option<u64> {
+    fn durable_if_due(&mut self) -> Result<Option<u64>, StopReason> {
         let due = self.since_count >= DURABLE_EVERY_COUNT.min(self.config.snapshot_entries)
             || self.since_bytes >= DURABLE_EVERY_BYTES.min(self.config.snapshot_bytes.1)
             || self.covered < self.state.last_skipped();
         if !self.state.is_durable() || !due {
-            return None;
+            return Ok(None);
         }
+        self.unsynced_bytes += self.since_bytes;
         (self.since_count, self.since_bytes) = (0, 0);
-        let durable = M::Kind::durable(&self.state.machine)?.0.index;
-        self.covered = durable;
-        self.remove_received(durable);
-        Some(durable)
+        let (entries, bytes) = self.poll_durable();
+        if entries >= self.config.snapshot_entries.min(UNSYNCED_MAX.0)
+            || bytes >= self.config.snapshot_bytes.1.min(UNSYNCED_MAX.1)
+            || self.covered < self.state.last_skipped()
+        {
+            self.sync()?;
+        }
+        self.remove_received(self.covered);
+        Ok(Some(self.covered))
+    }
+
+    /// Reads the durable index, and returns the number of entries and bytes that are not durable.
+    fn poll_durable(&mut self) -> (u64, usize) {
+        let durable = M::Kind::durable(&self.state.machine).map_or(0, |(at, _)| at.index);
+        if std::mem::replace(&mut self.covered, durable) < durable {
+            self.unsynced_bytes = 0;
+            self.snapshot_error.take_if(|error| **error == *NOT_SYNCED);
+        }
+        (
+            self.applied().index.saturating_sub(durable),
+            self.unsynced_bytes,
+        )
+    }
+
+    fn sync(&mut self) -> Result<(), StopReason> {
+        self.state.sync()?;
+        let (entries, bytes) = self.poll_durable();
+        if (entries >= UNSYNCED_MAX.0 || bytes >= UNSYNCED_MAX.1) && self.snapshot_error.is_none() {
+            self.warn(NOT_SYNCED.into());
+            self.snapshot_error = Some(NOT_SYNCED.into());
+        }
+        Ok(())
     }
 
     /// Removes a received snapshot that only refers to staged data. Once the staged data has become

@@ -1,8 +1,6 @@
 //! The state that entries modify identically on every replica: the state machine and the library's
 //! own metadata.
 
-use crate::machine::sessions::library_state;
-use crate::raw::Kind;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,11 +14,11 @@ use crate::context::{Context, to_unix_nanos};
 use crate::entry_id::EntryId;
 use crate::error::{ProposeError, StopReason, StorageError};
 use crate::machine::digests::{DigestCommand, DigestReport, Digests};
-use crate::machine::retry::{Retry, is_disk_full, is_not_corruption};
-use crate::machine::sessions::{SessionCommand, Sessions};
+use crate::machine::retry::{Retry, is_disk_full, is_not_corruption, is_transient};
+use crate::machine::sessions::{SessionCommand, Sessions, library_state};
 use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
-use crate::raw::RawStateMachine;
+use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::Once;
 use crate::snapshots::stream::{self, FullSnapshot};
@@ -40,6 +38,9 @@ pub struct Replicated<M> {
     /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
     is_durable: bool,
+    /// The last index that the state machine had stored by itself at startup. Up to that index, only
+    /// the library's own state is replayed.
+    stored_index: u64,
     /// Whether an entry has been applied since the last commit.
     has_uncommitted: bool,
     /// The entries that the cluster has agreed to skip.
@@ -57,6 +58,7 @@ impl<M: RawStateMachine> Replicated<M> {
     pub fn new(machine: M, at: SnapshotMeta, sessions: Sessions, sessions_max: usize) -> Self {
         Self {
             is_durable: M::Kind::durable(&machine).is_some(),
+            stored_index: M::Kind::applied_index(&machine).unwrap_or(0),
             machine,
             at,
             sessions,
@@ -159,6 +161,7 @@ impl<M: RawStateMachine> Replicated<M> {
     ///
     /// Returns any error from the state machine.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
+        self.check_replayed()?;
         Ok(self.with_sessions(self.machine.snapshot()?))
     }
 
@@ -168,7 +171,25 @@ impl<M: RawStateMachine> Replicated<M> {
     ///
     /// Returns any error from the state machine.
     pub fn snapshot_for(&self, to: ReplicaId) -> io::Result<FullSnapshot<M::Snapshot>> {
+        self.check_replayed()?;
         Ok(self.with_sessions(M::Kind::snapshot_for(&self.machine, to)?))
+    }
+
+    /// Returns whether the state machine is ahead of the library's own state.
+    fn is_replaying(&self) -> bool {
+        self.at.position.index < self.stored_index
+    }
+
+    fn check_replayed(&self) -> io::Result<()> {
+        if self.is_replaying() {
+            return Err(io::Error::other("the log is still being replayed"));
+        }
+        Ok(())
+    }
+
+    /// Makes the last commit durable.
+    pub(super) fn sync(&mut self) -> Result<(), StopReason> {
+        M::Kind::sync(&mut self.machine).map_err(write_failed)
     }
 
     fn with_sessions(&self, view: M::Snapshot) -> FullSnapshot<M::Snapshot> {
@@ -183,7 +204,7 @@ impl<M: RawStateMachine> Replicated<M> {
     /// Returns any error from the state machine.
     pub fn commit(&mut self) -> Result<(), StopReason> {
         self.has_uncommitted = false;
-        if !self.is_durable {
+        if !self.is_durable || self.is_replaying() {
             return Ok(());
         }
         let library = library_state(&self.at, &self.sessions);
@@ -222,7 +243,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let restored = self.retry.run(new.index, is_disk_full, restore);
         self.sessions = restored.map_err(machine_failed)??;
         self.check_version()?;
-        self.at = base.clone();
+        (self.at, self.stored_index) = (base.clone(), 0);
         self.digests.forget();
         self.commit()
     }
@@ -297,7 +318,7 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             EntryKind::Command => {
                 let response = self.apply_command(entry, &entry.payload)?;
-                Some(Ok(Outcome::Response(response)))
+                response.map(|response| Ok(Outcome::Response(response)))
             }
         })
     }
@@ -306,19 +327,23 @@ impl<M: RawStateMachine> Replicated<M> {
         let time = self.sessions.advance_time(entry.time);
         self.applying = Some(EntryId::of(entry));
         // An earlier wake entry may already have fired this timer.
-        if self.timer().is_some_and(|at| at <= time) {
+        if entry.position.index > self.stored_index && self.timer().is_some_and(|at| at <= time) {
             let context = Context::at(entry.position, time, self.versions().cluster());
             self.machine.wake(&context);
         }
         self.applying = None;
     }
 
+    /// Returns the response, unless the state machine had already stored the command.
     fn apply_command(
         &mut self,
         entry: &LogEntry,
         payload: &Bytes,
-    ) -> Result<M::Response, StopReason> {
+    ) -> Result<Option<M::Response>, StopReason> {
         let time = self.sessions.advance_time(entry.time);
+        if entry.position.index <= self.stored_index {
+            return Ok(None);
+        }
         let context = Context::at(entry.position, time, self.versions().cluster());
         let attempt = || {
             self.applying = Some(EntryId::of(entry));
@@ -327,8 +352,8 @@ impl<M: RawStateMachine> Replicated<M> {
             self.applying = None;
             response
         };
-        let response = self.retry.run(context.index, is_not_corruption, attempt);
-        response.map_err(write_failed)
+        let response = self.retry.run(context.index, is_transient, attempt);
+        response.map(Some).map_err(write_failed)
     }
 
     /// Stops the replica if it has applied an entry that the cluster has decided to skip.
@@ -347,7 +372,8 @@ impl<M: RawStateMachine> Replicated<M> {
         let command = DigestCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("digest", entry.position))? {
             DigestCommand::Take => {
-                let digest = read_only("digest", || self.machine.digest()).ok().flatten();
+                let digest = || self.machine.digest().filter(|_| !self.is_replaying());
+                let digest = read_only("digest", digest).ok().flatten();
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
                     Some(report) => self.digests.take(report),
@@ -381,6 +407,10 @@ impl<M: RawStateMachine> Replicated<M> {
                 let id = position.index ^ instance.map_or(0, |instance| instance.random);
                 self.sessions
                     .register(id, position.index, self.sessions_max);
+                Ok(Ok(Outcome::Session(id)))
+            }
+            SessionCommand::Close(id) => {
+                self.sessions.close(id);
                 Ok(Ok(Outcome::Session(id)))
             }
             SessionCommand::Once(once, payload) => self.apply_once(entry, once, &payload),
@@ -417,10 +447,13 @@ impl<M: RawStateMachine> Replicated<M> {
                 let response = self.apply_command(entry, payload)?;
                 // Ignore an encoding error, because a response that cannot be encoded must not stop
                 // the cluster.
-                let encoded = read_only("encode", || (codec.encode)(&response));
-                let kept = encoded.ok().and_then(Result::ok);
-                self.sessions.answered(once, checksum, kept);
-                Ok(Ok(Outcome::Response(response)))
+                let encode = |it| read_only("encode", || (codec.encode)(it)).ok()?.ok();
+                self.sessions
+                    .answered(once, checksum, response.as_ref().and_then(encode));
+                let number = once.number;
+                Ok(response
+                    .map(Outcome::Response)
+                    .ok_or(ProposeError::Settled { number }))
             }
         }
     }

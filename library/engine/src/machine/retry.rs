@@ -2,6 +2,8 @@
 
 use std::io::{self, ErrorKind};
 
+use crate::raw::Fatal;
+
 /// Blocks the apply thread between two attempts.
 pub trait Pause: Send + Sync {
     /// Waits after a failed attempt at `index`. Returns `false` if the replica is stopping.
@@ -50,4 +52,9 @@ pub fn is_disk_full(error: &io::Error) -> bool {
 /// Returns `true` unless the error indicates corruption, which retrying cannot fix.
 pub(super) fn is_not_corruption(error: &io::Error) -> bool {
     error.kind() != ErrorKind::InvalidData
+}
+
+/// Returns whether an error from `apply` is retried.
+pub(super) fn is_transient(error: &io::Error) -> bool {
+    is_not_corruption(error) && !error.get_ref().is_some_and(|it| it.is::<Fatal>())
 }

@@ -1,6 +1,8 @@
 //! The library's part of the replicated state: sessions with their cached responses, skipped
-//! entries, and the current time. It is identical on every replica at a given index, and is
-//! included in every snapshot.
+//! entries, and the current time. It is included in every snapshot.
+//!
+//! It is identical on every replica at a given index, except that a replica may lack a response.
+//! Whether a command is applied must therefore never depend on a response or on its size.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +16,11 @@ use crate::session::Once;
 
 /// The maximum number of cached responses per session.
 const ANSWERED_MAX: usize = 1_024;
+/// The maximum number of responses in all sessions, beyond which sessions are evicted.
+const TOTAL_MAX: usize = 1 << 16;
 /// The maximum total size of cached responses. The limit is small because a durable state machine
 /// writes all cached responses to its storage after every batch.
 const BYTES_MAX: usize = 1 << 20;
-/// The overhead that is counted for each response, in bytes.
-const OVERHEAD_BYTES: usize = 16;
 
 /// The payload of an entry of kind [`EntryKind::Session`](little_raft_core::EntryKind::Session).
 #[derive(Debug, PartialEq, Eq)]
@@ -27,10 +29,12 @@ pub enum SessionCommand {
     Register,
     /// Applies a session's command exactly once.
     Once(Once, Bytes),
+    /// Removes the session with this id.
+    Close(u64),
 }
 
 codec_enum! {
-    SessionCommand as "session command" { Register = 0, Once(once, payload) = 1 }
+    SessionCommand as "session command" { Register = 0, Once(once, payload) = 1, Close(id) = 2 }
 }
 
 /// All sessions of a cluster.
@@ -39,6 +43,8 @@ pub struct Sessions {
     by_id: BTreeMap<u64, SessionState>,
     /// Session ids by the index of their last use, for LRU eviction.
     by_use: BTreeMap<u64, u64>,
+    /// The number of responses in all sessions, and their total size.
+    count: usize,
     bytes: usize,
     /// The latest entry timestamp.
     time: u64,
@@ -71,7 +77,7 @@ struct CachedResponse {
     /// The command's checksum, which distinguishes a retry from a different command with the same
     /// number.
     checksum: u32,
-    /// `None` if the response could not be encoded.
+    /// `None` if the response was discarded or lost, or could not be encoded.
     response: Option<Bytes>,
 }
 
@@ -152,7 +158,8 @@ impl Sessions {
         self.by_use.remove(&known.used);
         self.by_use.insert(index, session);
         known.used = index;
-        self.bytes -= known.settle(once.settled);
+        let (count, bytes) = known.settle(once.settled);
+        (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
         // `u64::MAX` has no successor, so it could never be settled.
         if number < known.settled || number == u64::MAX {
             return Err(ProposeError::Settled { number });
@@ -174,24 +181,53 @@ impl Sessions {
         let known = self.by_id.get_mut(&once.session);
         let known = known.expect("session should exist after `attempt`");
         let answered = CachedResponse { checksum, response };
-        self.bytes += answered.bytes();
+        (self.count, self.bytes) = (self.count + 1, self.bytes + answered.bytes());
         known.answered.insert(once.number, answered);
-        while known.answered.len() > ANSWERED_MAX {
-            self.bytes -= known.settle_first();
+        if let Some(&first) = known.answered.keys().next() {
+            if known.answered.len() > ANSWERED_MAX {
+                let (count, bytes) = known.settle(first + 1);
+                (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
+            }
         }
-        while self.bytes > BYTES_MAX && self.by_id.len() > 1 {
+        while self.count > TOTAL_MAX {
             self.forget_oldest();
         }
-        while self.bytes > BYTES_MAX {
-            let alone = self.by_id.values_mut().next();
-            self.bytes -= alone.map_or(self.bytes, SessionState::settle_first);
+        if self.bytes > BYTES_MAX {
+            self.discard_responses(once);
+        }
+    }
+
+    /// Removes a session, if it exists.
+    pub fn close(&mut self, id: u64) {
+        if let Some(known) = self.by_id.remove(&id) {
+            self.by_use.remove(&known.used);
+            self.count -= known.answered.len();
+            self.bytes -= known.bytes();
         }
     }
 
     fn forget_oldest(&mut self) {
-        let oldest = self.by_use.pop_first();
-        let known = oldest.and_then(|(_, id)| self.by_id.remove(&id));
-        self.bytes -= known.map_or(0, |known| known.bytes());
+        if let Some((_, &id)) = self.by_use.first_key_value() {
+            self.close(id);
+        }
+    }
+
+    /// Discards the oldest responses down to half of the limit, which keeps these scans rare. The
+    /// `newest` response is kept if it fits within the limit.
+    fn discard_responses(&mut self, newest: Once) {
+        for id in self.by_use.values() {
+            let answered = self
+                .by_id
+                .get_mut(id)
+                .into_iter()
+                .flat_map(|it| &mut it.answered);
+            for (number, answered) in answered {
+                let is_newest = (*id, *number) == (newest.session, newest.number);
+                if self.bytes > if is_newest { BYTES_MAX } else { BYTES_MAX / 2 } {
+                    self.bytes -= answered.response.take().map_or(0, |it| it.len());
+                }
+            }
+        }
     }
 }
 
@@ -200,27 +236,22 @@ impl SessionState {
         self.answered.values().map(CachedResponse::bytes).sum()
     }
 
-    /// Discards the responses whose sequence number is below `number`, and returns their total size
-    /// in bytes.
-    fn settle(&mut self, number: u64) -> usize {
+    /// Discards the responses whose sequence number is below `number`, and returns their count and
+    /// their total size in bytes.
+    fn settle(&mut self, number: u64) -> (usize, usize) {
         self.settled = self.settled.max(number);
         let kept = self.answered.split_off(&self.settled);
         let settled = std::mem::replace(&mut self.answered, kept);
-        settled.values().map(CachedResponse::bytes).sum()
-    }
-
-    fn settle_first(&mut self) -> usize {
-        let first = self.answered.pop_first();
-        first.map_or(0, |(number, answered)| {
-            self.settled = self.settled.max(number + 1);
-            answered.bytes()
-        })
+        (
+            settled.len(),
+            settled.values().map(CachedResponse::bytes).sum(),
+        )
     }
 }
 
 impl CachedResponse {
     fn bytes(&self) -> usize {
-        self.response.as_ref().map_or(0, Bytes::len) + OVERHEAD_BYTES
+        self.response.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -245,6 +276,7 @@ impl Codec for Sessions {
             skipped: Codec::decode(input)?,
             versions: Codec::decode(input)?,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
+            count: by_id.values().map(|known| known.answered.len()).sum(),
             bytes: by_id.values().map(SessionState::bytes).sum(),
             by_id,
         })
@@ -385,10 +417,42 @@ mod tests {
             propose(&mut sessions, index, once, 7, large).expect("new command should apply");
             check(&sessions);
         }
+        assert_eq!(sessions.by_id.len(), 2, "sizes should evict no session");
+        let mut retry =
+            |number| sessions.attempt(4 * count + number, once(3 * count, number, 1), 7);
+        assert_eq!(retry(1), Ok(Some(None)), "the response should be discarded");
+        assert_eq!(retry(3), Ok(Some(Some(large.into()))));
+    }
+
+    #[test]
+    fn lost_responses_do_not_change_the_eviction() {
+        let evicted = |response: Option<Bytes>| {
+            let (mut sessions, count) = (Sessions::default(), 2 * TOTAL_MAX as u64);
+            for index in 0..count {
+                let (id, number) = (index / 512, index % 512 + 1);
+                if number == 1 {
+                    sessions.register(id, 2 * index, usize::MAX);
+                }
+                assert_eq!(
+                    sessions.attempt(2 * index + 1, once(id, number, 1), 7),
+                    Ok(None)
+                );
+                sessions.answered(once(id, number, 1), 7, response.clone());
+            }
+            sessions.by_id.into_keys().next()
+        };
         assert_eq!(
-            sessions.by_id.len(),
-            1,
-            "other sessions should be evicted first"
+            [None, Some(vec![0; 100].into())].map(evicted),
+            [Some(128); 2]
         );
+    }
+
+    #[test]
+    fn closed_session_is_removed() {
+        let mut sessions = Sessions::default();
+        sessions.register(5, 5, MOST);
+        propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
+        sessions.close(5);
+        assert_eq!(sessions, Sessions::default());
     }
 }

@@ -1,14 +1,12 @@
 //! Reconciles the log, the snapshots and the state machine at startup.
 
-use crate::machine::sessions::library_state;
-use crate::raw::Kind;
 use std::io;
 
 use little_raft_core::{Entry, Membership, Position, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
-use crate::machine::sessions::Sessions;
-use crate::raw::RawStateMachine;
+use crate::machine::sessions::{Sessions, library_state};
+use crate::raw::{Kind, RawStateMachine};
 use crate::snapshots::stream;
 use crate::startup::version;
 use crate::storage::{Opened, SnapshotFiles};
@@ -68,6 +66,10 @@ pub fn recover<M: RawStateMachine>(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
              missing or corrupt ({corruption})"
         )));
+    }
+    // Only the cluster's own entries can account for an index that the state machine has stored.
+    if at.position.index == 0 && M::Kind::applied_index(machine) > Some(restored.last) {
+        return Err(StartError::ExistingState);
     }
     check_same_cluster(&at, opened)?;
     let mut reset = None;
@@ -169,7 +171,15 @@ pub fn persisted_meta<M: RawStateMachine>(
                 let text = format!("the state machine has no valid library state: {error}");
                 StartError::CorruptState(text)
             })?;
-            Ok((SnapshotMeta { position, ..base }, sessions))
+            if base.position != position {
+                let text = format!(
+                    "`durable` returns the position {position} with the library state of {}; a state \
+                     machine that stores each command by itself must implement `applied_index`",
+                    base.position
+                );
+                return Err(StartError::Machine(io::Error::other(text).into()));
+            }
+            Ok((base, sessions))
         }
         _ => Ok((begin, Sessions::default())),
     }
@@ -215,7 +225,7 @@ fn restore_newest<M: RawStateMachine>(
     Ok(Some((base.clone(), sessions)))
 }
 
-fn reset_log(restored: &mut Restored, at: &SnapshotMeta) -> Write {
+pub(super) fn reset_log(restored: &mut Restored, at: &SnapshotMeta) -> Write {
     if at.position.term > restored.hard_state.term {
         restored.hard_state.term = at.position.term;
         restored.hard_state.vote = None;

@@ -15,6 +15,7 @@ use crate::machine::replicated::Replicated;
 use crate::raw::{Kind, RawStateMachine};
 use crate::scrubber::Scrubber;
 use crate::snapshots::files::FileWorker;
+use crate::startup::import::import;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
 use crate::startup::{validate, version};
 use crate::storage::{Opened, SnapshotFiles, Storage};
@@ -50,10 +51,26 @@ impl StartingReplica {
     /// Fails if the storage, a snapshot or the state machine fails, or if they are inconsistent
     /// with each other or with `bootstrap`.
     pub fn open<M: RawStateMachine>(
+        storage: Box<dyn Storage>,
+        bootstrap: &Identity,
+        machine: &mut M,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        Self::open_with(storage, bootstrap, machine, now, false)
+    }
+
+    /// Like [`open`](Self::open). If `imports` is set, a sole initial member without a log keeps the
+    /// state of `machine`.
+    ///
+    /// # Errors
+    ///
+    /// See [`open`](Self::open).
+    pub fn open_with<M: RawStateMachine>(
         mut storage: Box<dyn Storage>,
         bootstrap: &Identity,
         machine: &mut M,
         now: Now,
+        imports: bool,
     ) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
         validate::complete(&mut opened);
@@ -65,6 +82,9 @@ impl StartingReplica {
         }
         if opened.restored.hard_state.is_rolled_back {
             return Err(StartError::RolledBack);
+        }
+        if imports {
+            import(machine, &mut *storage, &mut opened)?;
         }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;

@@ -150,3 +150,17 @@ fn old_binary_stops_when_it_receives_a_newer_log_or_snapshot() {
         assert_eq!(cluster.propose(old, 2), Ok(2));
     }
 }
+
+#[test]
+fn limit_holds_the_cluster_version_until_it_is_raised() {
+    let mut cluster = cluster(3, 1);
+    cluster.settings.engine.version_max = 1;
+    assert_eq!(settled(&mut cluster, 0).0, 1);
+    (0..3).for_each(|node| restart(&mut cluster, node, 2).unwrap());
+    assert_eq!(settled(&mut cluster, 0).0, 1);
+    restart(&mut cluster, 0, 1).expect("rollback should still be possible");
+
+    cluster.settings.engine.version_max = 2;
+    (0..3).for_each(|node| restart(&mut cluster, node, 2).unwrap());
+    assert_eq!(settled(&mut cluster, 0).0, 2);
+}

@@ -1,13 +1,12 @@
 //! Validates the builder's settings before anything is opened.
 
 use little_raft_core::{Member, ReplicaId};
-use little_raft_engine::raw::Kind;
+use little_raft_engine::error::{StartError, StorageError};
+use little_raft_engine::identity::canonical_address;
+use little_raft_engine::raw::{Kind, RawStateMachine};
 
 use super::Builder;
 use crate::members::is_host_and_port;
-use little_raft_engine::error::{StartError, StorageError};
-use little_raft_engine::identity::canonical_address;
-use little_raft_engine::raw::RawStateMachine;
 
 impl<M: RawStateMachine> Builder<M> {
     /// Fills in derived settings, and returns an error if the settings are invalid.
@@ -31,6 +30,9 @@ impl<M: RawStateMachine> Builder<M> {
             return Err(StartError::NotAMember { id: self.id });
         }
         self.check_addresses()?;
+        if self.imports && !self.joins && self.members.len() > 1 {
+            return Err(StartError::ExistingState);
+        }
         if !self.joins {
             self.check_witnesses()?;
         }

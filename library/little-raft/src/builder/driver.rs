@@ -48,6 +48,7 @@ impl<M: RawStateMachine> Driver<M> {
             runtime.clone(),
             command_bytes_max(message_bytes_max),
             has_hosts,
+            settings.query_handler,
         );
         replica.serve_clients(crate::serving::answer);
         let bootstrap = settings.plan_bootstrap();
@@ -55,6 +56,7 @@ impl<M: RawStateMachine> Driver<M> {
             .expect("transport should not be shared before it starts")
             .start(Inbox::new(&bootstrap.settings.address, runtime.clone()))
             .map_err(|error| StartError::Cluster(error.into()))?;
+        runtime.use_transport(&cluster);
         let node = Node::new(bootstrap, settings.healing.clone(), runtime.status.clone());
         let host = RealHost {
             peers: settings.peers_through(cluster),
@@ -78,6 +80,9 @@ impl<M: RawStateMachine> Driver<M> {
 
     fn start_locally(&mut self) -> Result<(), StartError> {
         while self.node.running().is_none() && self.log_at.is_none() {
+            if self.node.is_idle() {
+                self.host.runtime.become_idle();
+            }
             if self.node.needs_peers() {
                 return self.host.settings.check_data_dir();
             }
@@ -115,6 +120,12 @@ impl<M: RawStateMachine> Driver<M> {
             }
         }
         self.check_stop()?;
+        if self.node.is_idle() {
+            if self.host.accept_invitation()? {
+                self.node.configure(self.host.settings.plan_bootstrap());
+            }
+            return Ok(());
+        }
         match self.node.step(&mut self.host) {
             Step::Started => {
                 self.log_at = None;

@@ -72,7 +72,7 @@ impl<M: RawStateMachine> Builder<M> {
     pub(super) fn member_paths(&self) -> (PathBuf, Vec<PathBuf>) {
         match &self.layout {
             Some(layout) => (layout.dir.clone(), layout.state.clone()),
-            None => (self.chosen_data_dir(), vec![self.state_dir()]),
+            None => (self.chosen_data_dir(), vec![self.chosen_state_dir()]),
         }
     }
 }

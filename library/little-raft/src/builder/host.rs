@@ -46,7 +46,11 @@ impl<M: RawStateMachine> RealHost<M> {
 
 impl<M: RawStateMachine> Host<M> for RealHost<M> {
     fn create_machine(&mut self) -> Result<M, StorageError> {
-        (self.factory)(&self.settings.state_dir())
+        (self.factory)(&self.settings.chosen_state_dir())
+    }
+
+    fn has_existing_state(&self) -> bool {
+        self.settings.has_existing_state
     }
 
     fn storage(&mut self) -> Box<dyn Storage> {
@@ -133,9 +137,13 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
             dir.as_deref().map(SkipMarkers::new),
             settings.record_writer(),
         );
-        let started = self
-            .runtime
-            .start(workers, peers, member_file, markers, recorder);
+        let started = self.runtime.start(
+            workers,
+            peers,
+            member_file.map(|it| (it, settings.plan_bootstrap())),
+            markers,
+            recorder,
+        );
         self.background = Some(started.map_err(|error| StartError::Thread(error.into()))?);
         Ok(())
     }
@@ -168,6 +176,8 @@ impl<M: RawStateMachine> Builder<M> {
             },
             members: self.members.clone(),
             wait_for_members: self.bootstrap.wait_for_members,
+            is_idle: self.is_idle,
+            imports: self.imports,
             advertised: self.address.clone(),
             addresses,
             is_self_healing: self.healing_options.enabled,

@@ -7,20 +7,22 @@ mod checks;
 mod driver;
 mod healing;
 mod host;
+mod idle;
 pub(crate) mod initial_member;
 mod state_dir;
 
-use std::marker::PhantomData;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Member, Message, ReplicaId, Timing};
-use little_raft_engine::EngineConfig;
+use little_raft_engine::encoding::Encoding;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use little_raft_engine::storage::Storage;
+use little_raft_engine::{EngineConfig, Queryable};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 #[cfg(feature = "recorder")]
@@ -34,7 +36,7 @@ use crate::client::RemotePeers;
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
-use crate::replica::Replica;
+use crate::replica::{QueryHandler, Replica};
 use crate::runtime::{RecordWriter, Runtime, RuntimeSettings};
 use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
@@ -49,8 +51,8 @@ impl<M: RawStateMachine> Replica<M> {
 
 /// A builder that configures and starts a [`Replica`].
 ///
-/// Either [`members`](Self::members) or [`join`](Self::join) is required. All other settings have
-/// defaults.
+/// One of [`members`](Self::members), [`join`](Self::join) and [`idle`](Self::idle) is required. All
+/// other settings have defaults.
 #[must_use = "a builder does nothing until `start` is called"]
 pub struct Builder<M> {
     id: ReplicaId,
@@ -69,6 +71,12 @@ pub struct Builder<M> {
     /// The repair settings, derived from the other fields at startup.
     healing: Option<Healing>,
     layout: Option<Layout>,
+    state_dir: Option<PathBuf>,
+    /// Whether the state directory had files before the library first opened it.
+    has_existing_state: bool,
+    imports: bool,
+    /// Whether the replica waits to be initialized or added.
+    is_idle: bool,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     /// Set when a stop is requested, which interrupts a repair.
     stopping: Cancellation,
@@ -85,7 +93,7 @@ pub struct Builder<M> {
     #[cfg(feature = "testing")]
     partition: Partition,
     listener: Option<Listener>,
-    machine: PhantomData<fn(M)>,
+    query_handler: Option<QueryHandler<M>>,
 }
 
 /// The minimum size of a snapshot chunk under a rate limit.
@@ -105,6 +113,10 @@ impl<M: RawStateMachine> Builder<M> {
             healing_options: HealingOptions::default(),
             healing: None,
             layout: None,
+            state_dir: None,
+            has_existing_state: false,
+            imports: false,
+            is_idle: false,
             before_repair: None,
             stopping: Cancellation::default(),
             foreign_peers: ForeignPeers::default(),
@@ -119,7 +131,7 @@ impl<M: RawStateMachine> Builder<M> {
             #[cfg(feature = "testing")]
             partition: Partition::default(),
             listener: None,
-            machine: PhantomData,
+            query_handler: None,
         }
     }
 
@@ -131,10 +143,12 @@ impl<M: RawStateMachine> Builder<M> {
     pub fn members<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
     where
         I: Into<ReplicaId>,
-        A: Into<String>,
+        A: ToString,
     {
         let members = members.into_iter();
-        self.members = members.map(|(id, at)| Member::voter(id, at)).collect();
+        self.members = members
+            .map(|(id, at)| Member::voter(id, at.to_string()))
+            .collect();
         self
     }
 
@@ -164,9 +178,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl ToString>) -> Self {
         self.joins = true;
-        self.join_at = addresses.into_iter().map(Into::into).collect();
+        self.join_at = addresses.into_iter().map(|it| it.to_string()).collect();
         self
     }
 
@@ -177,8 +191,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// as soon as the replica responds there, and the cluster updates the membership once the old
     /// address has been unresponsive for ten election timeouts. Leave the list of initial
     /// [`members`](Self::members) unchanged.
-    pub fn address(mut self, address: impl Into<String>) -> Self {
-        self.address = Some(address.into());
+    pub fn address(mut self, address: impl ToString) -> Self {
+        self.address = Some(address.to_string());
         self
     }
 
@@ -191,8 +205,8 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Binds the built-in transport to `address`, such as `0.0.0.0:7001`, instead of the replica's
     /// own address. Call it repeatedly to listen on several addresses.
-    pub fn listen(mut self, address: impl Into<String>) -> Self {
-        self.listen.push(address.into());
+    pub fn listen(mut self, address: impl ToString) -> Self {
+        self.listen.push(address.to_string());
         self
     }
 
@@ -269,6 +283,18 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
+    /// Lets a [`Client`](crate::Client) read the state with [`query`](crate::Client::query).
+    pub fn serve_queries(mut self) -> Self
+    where
+        M: Queryable,
+    {
+        self.query_handler = Some(|machine, query| {
+            let answer = machine.query((Encoding::MESSAGE_PACK.decode)(query)?);
+            (Encoding::MESSAGE_PACK.encode)(&answer)
+        });
+        self
+    }
+
     /// Calls `listener` for each [`Event`], for example to export metrics. All but the most
     /// frequent events are also logged.
     ///
@@ -322,20 +348,22 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Starts the replica with a state machine that stores its state on disk.
     ///
-    /// `open` opens or creates the state in the given directory, `<data_dir>/state`, which the
-    /// library owns. It must return [`StorageError::Corrupt`] if the state is corrupt. The library
-    /// then moves the directory aside, calls `open` again and fetches the state from another
-    /// replica. Any other error leaves the directory untouched.
+    /// `open` opens or creates the state in the given [directory](Self::state_dir). It must fail
+    /// with [`InvalidData`](io::ErrorKind::InvalidData) if the state is corrupt. The library then
+    /// moves the directory aside, calls `open` again and fetches the state from another replica. Any
+    /// other error leaves the directory untouched.
     ///
     /// `open` is also called after each [repair](Self::healing) of a running replica, once the
-    /// previous state machine has been dropped. No other code may keep the state's files open.
+    /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
+    /// code must first close the state's files.
     ///
     /// # Errors
     /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
-    /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set.
+    /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set. If the
+    /// directory contains data from outside the cluster, the replica must [`import`](Self::import) it.
     pub fn start_durable(
-        self,
-        mut open: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+        mut self,
+        mut open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
     ) -> Result<Replica<M>, StartError>
     where
         M: DurableStateMachine,
@@ -343,12 +371,17 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.has_data_dir() {
             return Err(StartError::NoDataDir);
         }
+        self.check()?;
+        self.inspect_state_dir()?;
         let owns_dir = self.layout.is_none();
         self.launch(move |dir| {
             if owns_dir {
                 state_dir::create(dir)?;
             }
-            open(dir)
+            open(dir).map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
+                _ => error.into(),
+            })
         })
     }
 
@@ -357,7 +390,6 @@ impl<M: RawStateMachine> Builder<M> {
         factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-
         self.healing = self.plan_healing();
         if self.healing.is_none() {
             tracing::warn!(
@@ -396,9 +428,9 @@ impl<M: RawStateMachine> Builder<M> {
     fn create_runtime(&self, message_bytes_max: usize) -> Arc<Runtime<M>> {
         let settings = RuntimeSettings {
             healing: self.healing.clone(),
+            timeout: self.options.timeout,
             chunk_bytes: self.chunk_bytes(message_bytes_max),
             stopping: self.stopping.clone(),
-            bootstrap: self.plan_bootstrap(),
             #[cfg(feature = "testing")]
             partition: self.partition.clone(),
         };

@@ -1,13 +1,16 @@
 //! The directory of a durable state machine.
 
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use little_raft_engine::error::StorageError;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_wal::{Disk, RealDisk};
 
 use super::Builder;
+
+/// A file in the data directory, which shows that the state machine has started without data.
+const STARTED_EMPTY: &str = "state-started-empty";
 
 /// A custom directory layout, which replaces `<data_dir>/state`.
 pub(super) struct Layout {
@@ -18,6 +21,27 @@ pub(super) struct Layout {
 }
 
 impl<M: RawStateMachine> Builder<M> {
+    /// Sets the directory of a durable state machine. Defaults to `state` in the
+    /// [`data_dir`](Self::data_dir).
+    ///
+    /// The library creates the directory, and renames it to repair a corrupt state, so it must not
+    /// be a mount point or contain unrelated files.
+    pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.state_dir = Some(dir.into());
+        self
+    }
+
+    /// Makes the existing state of this replica the initial state of a new cluster. The state is
+    /// whatever the factory returns or opens at the first start, and is never imported again.
+    ///
+    /// The replica must be the only initial member, or be [initialized](crate::Replica::initialize).
+    /// Members that are added later receive a snapshot. On a replica that joins a cluster, this
+    /// setting has no effect, so all replicas can share it.
+    pub fn import(mut self) -> Self {
+        self.imports = true;
+        self
+    }
+
     /// Lets a durable state machine share the directory `dir` with the log and with other files of
     /// the application. [`data_dir`](Self::data_dir) must be a subdirectory of `dir`.
     ///
@@ -35,11 +59,28 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the directory that the factory receives.
-    pub(super) fn state_dir(&self) -> PathBuf {
-        match &self.layout {
-            Some(layout) => layout.dir.clone(),
-            None => self.chosen_data_dir().join("state"),
+    pub(super) fn chosen_state_dir(&self) -> PathBuf {
+        match (&self.layout, &self.state_dir) {
+            (Some(layout), _) => layout.dir.clone(),
+            (None, Some(dir)) => dir.clone(),
+            (None, None) => self.chosen_data_dir().join("state"),
         }
+    }
+
+    /// Records whether the state directory is empty before the state machine first opens it.
+    /// Afterward, its files no longer show whether it contains data.
+    pub(super) fn inspect_state_dir(&mut self) -> Result<(), StorageError> {
+        let marker = self.chosen_data_dir().join(STARTED_EMPTY);
+        if self.layout.is_some() || marker.exists() {
+            return Ok(());
+        }
+        let files = fs::read_dir(self.chosen_state_dir());
+        self.has_existing_state = files.is_ok_and(|mut files| files.next().is_some());
+        if !self.has_existing_state {
+            create(&self.chosen_data_dir())?;
+            RealDisk.replace_file(&marker, &[])?;
+        }
+        Ok(())
     }
 }
 

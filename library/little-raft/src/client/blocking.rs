@@ -26,10 +26,13 @@ pub(crate) struct BlockingClient {
 impl BlockingClient {
     pub(crate) fn new(
         requester: Requester,
-        addresses: impl IntoIterator<Item = impl Into<String>>,
+        addresses: impl IntoIterator<Item = impl ToString>,
     ) -> Self {
         Self {
-            router: Router::new(requester, addresses.into_iter().map(Into::into).collect()),
+            router: Router::new(
+                requester,
+                addresses.into_iter().map(|it| it.to_string()).collect(),
+            ),
             session: ClientSession::default(),
         }
     }
@@ -95,6 +98,14 @@ impl BlockingClient {
                 });
             }
             thread::sleep(PAUSE);
+        }
+    }
+}
+
+impl Drop for BlockingClient {
+    fn drop(&mut self) {
+        if let Some(session) = self.session.id() {
+            self.router.notify(&Request::Close(session));
         }
     }
 }

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Change, Membership, Role};
+use little_raft_engine::error::{ClientError, MembersError};
 
 use super::blocking::{BlockingClient, PAUSE, read};
 use super::request::{Failure, Request};
 use crate::members::MemberChange;
-use little_raft_engine::error::{ClientError, MembersError};
 
 /// The interval at which the membership is polled while new members catch up.
 const CATCH_UP: Duration = Duration::from_millis(250);
@@ -146,6 +146,7 @@ fn is_reflected_in(change: &Change, members: &Membership) -> bool {
         Change::SetRole(id, role) => is(*id, &|member| member.role == Some(*role)),
         Change::SetAddress(id, address) => is(*id, &|member| member.address == *address),
         Change::SetPriority(id, priority) => is(*id, &|member| member.priority == *priority),
+        Change::SetMetadata(id, data) => is(*id, &|member| member.metadata == *data),
         Change::Bind(id, directory_id) => {
             is(*id, &|member| member.directory_id == Some(*directory_id))
         }

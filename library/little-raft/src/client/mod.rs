@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::Membership;
+use little_raft_engine::Queryable;
+use little_raft_engine::encoding::Encoding;
 use little_raft_engine::error::{ClientError, ProposeError};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
@@ -65,7 +67,8 @@ const THREADS_MAX: usize = 32;
 ///
 /// No method blocks. Up to 32 requests run concurrently on background threads, in no particular
 /// order. Up to 4,096 more, totaling at most 64 MiB, are queued, and further requests fail with
-/// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits.
+/// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits. Dropping the
+/// last one closes the client's session in the background.
 ///
 /// Unless the replicas use TLS, anyone who can reach a replica's port can send these requests.
 pub struct Client<M: RawStateMachine> {
@@ -80,21 +83,21 @@ impl<M: RawStateMachine> Client<M> {
     ///
     /// One reachable address is enough, because the client discovers the others from that replica.
     #[cfg(feature = "net")]
-    pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub fn new(addresses: impl IntoIterator<Item = impl ToString>) -> Self {
         Self::with_cluster(addresses, TcpCluster::new(Vec::new(), None))
     }
 
     /// Creates a client like [`new`](Self::new), for replicas that use [TLS](crate::Builder::tls).
     /// The replicas must trust the client's certificate.
     #[cfg(feature = "tls")]
-    pub fn with_tls(addresses: impl IntoIterator<Item = impl Into<String>>, tls: Tls) -> Self {
+    pub fn with_tls(addresses: impl IntoIterator<Item = impl ToString>, tls: Tls) -> Self {
         Self::with_cluster(addresses, TcpCluster::new(Vec::new(), Some(tls)))
     }
 
     /// Creates a client that uses a custom transport, which must implement [`Cluster::request`].
     /// The client never [starts](Cluster::start) it.
     pub fn with_cluster(
-        addresses: impl IntoIterator<Item = impl Into<String>>,
+        addresses: impl IntoIterator<Item = impl ToString>,
         cluster: impl Cluster,
     ) -> Self {
         let mut blocking = BlockingClient::new(Requester::new(cluster), addresses);
@@ -145,6 +148,51 @@ impl<M: RawStateMachine> Client<M> {
                 })
             },
         )
+    }
+
+    /// Reads the state through any replica. The read is linearizable.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// use little_raft::{Client, Queryable};
+    ///
+    /// impl Queryable for Counter {
+    ///     type Query = ();
+    ///     type Answer = u64;
+    ///
+    ///     fn query(&self, (): ()) -> u64 {
+    ///         self.0
+    ///     }
+    /// }
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let hub = little_raft::cluster::MemoryCluster::new();
+    /// # let builder = little_raft::Replica::builder(1).members([(1, "one")]).cluster(hub.link(1))
+    /// #     .storage(little_raft::storage::MemoryStorage::new());
+    /// let replica = builder.serve_queries().start(Counter::default)?;
+    /// # let client = Client::<Counter>::with_cluster(["one"], hub.link(2));
+    /// client.propose(3).wait()?;
+    /// assert_eq!(client.query(()).wait()?, 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if no replica that has a leader responds in time, or if the replicas do not
+    /// [serve queries](crate::Builder::serve_queries). It is always safe to retry a query.
+    pub fn query(&self, query: M::Query) -> Pending<M::Answer, ClientError>
+    where
+        M: Queryable,
+    {
+        let query = match (Encoding::MESSAGE_PACK.encode)(&query) {
+            Ok(query) => query,
+            Err(error) => return failed(ClientError::InvalidCommand(error.to_string().into())),
+        };
+        self.run(query.len(), self.timeout, |client, deadline| {
+            let answer = client.retry(&Request::Read(query), deadline)?;
+            (Encoding::MESSAGE_PACK.decode)(&answer)
+                .map_err(|error| ClientError::Rejected(format!("invalid answer: {error}")))
+        })
     }
 
     /// Sends a query to the leader's state machine, like

@@ -44,8 +44,12 @@ pub(crate) enum Request {
     Join(JoinRequest),
     /// Returns a [`RemoteStatus`].
     Report,
-    /// Transfers leadership from this replica to another, and returns the id of the new leader.
-    Transfer(ReplicaId),
+    /// Transfers leadership, and returns the id of the new leader.
+    Transfer(Option<ReplicaId>),
+    /// Runs an encoded query as a linearizable read, and returns the encoded answer.
+    Read(Bytes),
+    /// Closes the session with this id.
+    Close(u64),
 }
 
 impl Request {
@@ -71,7 +75,7 @@ pub(crate) struct JoinRequest {
 
 /// A summary of a replica's [`Status`](crate::status::Status), returned by
 /// [`Client::status`](crate::Client::status).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct RemoteStatus {
     /// The id of the cluster.
@@ -93,6 +97,7 @@ pub struct RemoteStatus {
     /// A description of a repair or a promotion in progress, or of an error in applying or in
     /// taking snapshots.
     pub problem: Option<String>,
+    #[serde(skip)]
     pub(crate) token_hash: Option<u64>,
 }
 
@@ -148,6 +153,7 @@ codec_enum! {
         Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
         Change { changes, version } = 5, Demote(demotion) = 6, PeerInfo = 7,
         Chunk { cluster, id, index_min } = 8, Join(joiner) = 9, Report = 10, Transfer(to) = 11,
+        Read(query) = 12, Close(session) = 13,
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,

@@ -80,6 +80,16 @@ impl Router {
         Err(failure)
     }
 
+    /// Sends a request to the current replica, if there is one, without waiting for the response.
+    pub(super) fn notify(&self, request: &Request) {
+        let request = request.encode_with(ATTEMPT, self.instance.get().copied());
+        if let Some(address) = self.lock().current.clone() {
+            self.requester
+                .cluster
+                .request(&address, request, ATTEMPT, Box::new(drop));
+        }
+    }
+
     /// Makes one attempt at a request for one specific replica.
     pub(super) fn call_at(
         &self,

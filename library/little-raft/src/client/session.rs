@@ -33,6 +33,10 @@ impl ClientSession {
         session.map(Session::once)
     }
 
+    pub(crate) fn id(&self) -> Option<u64> {
+        self.lock().session.as_ref().map(Session::id)
+    }
+
     /// Returns `true` if the caller must register a session, or `false` if another thread is
     /// already registering one.
     pub(crate) fn begin(&self) -> bool {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, FileWork, FileWorker, RecordingChunk, Scrubber};
 use little_raft_node::pool::{self, Pool};
-use little_raft_node::{Job, MemberFileWriter, NodeInput, clock};
+use little_raft_node::{Bootstrap, Job, MemberFileWriter, NodeInput, clock};
 use little_raft_wal::drop_from_page_cache;
 
 use super::stop::lock;
@@ -30,7 +30,7 @@ pub(crate) struct Background<M: RawStateMachine> {
 struct State {
     files: Mutex<FileWorker>,
     scrubber: Mutex<Scrubber>,
-    member_file: Option<Mutex<MemberFileWriter>>,
+    member_file: Option<(Mutex<MemberFileWriter>, Bootstrap)>,
     /// The flight recorder's writer, and whether it has failed before.
     recorder: Option<Mutex<(RecordWriter, bool)>>,
 }
@@ -41,13 +41,13 @@ impl<M: RawStateMachine> Background<M> {
         peers: RemotePeers,
         files: FileWorker,
         scrubber: Scrubber,
-        member_file: Option<MemberFileWriter>,
+        member_file: Option<(MemberFileWriter, Bootstrap)>,
         recorder: Option<RecordWriter>,
     ) -> Self {
         let state = State {
             files: Mutex::new(files),
             scrubber: Mutex::new(scrubber),
-            member_file: member_file.map(Mutex::new),
+            member_file: member_file.map(|(writer, bootstrap)| (Mutex::new(writer), bootstrap)),
             recorder: recorder.map(|writer| Mutex::new((writer, false))),
         };
         Self {
@@ -118,11 +118,11 @@ impl State {
     fn run<M: RawStateMachine>(&self, job: Job, runtime: &Runtime<M>, peers: &RemotePeers) -> bool {
         let status = &runtime.status;
         match (job, &self.member_file) {
-            (Job::RecordMembers, Some(writer)) => {
+            (Job::RecordMembers, Some((writer, _))) => {
                 lock(writer).record(status, Duration::from_nanos(clock::now().wall))
             }
-            (Job::CheckCluster, Some(writer)) => {
-                let (writer, bootstrap) = (lock(writer), &runtime.settings.bootstrap);
+            (Job::CheckCluster, Some((writer, bootstrap))) => {
+                let writer = lock(writer);
                 let probe = |to: &_| peers.probe(to, little_raft_node::SLOW_PROBE);
                 let finding = bootstrap.check_cluster(&writer, &status.get(), probe);
                 finding.into_iter().for_each(|input| runtime.push(input));

@@ -24,6 +24,8 @@
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod background;
+mod feed;
+mod idle;
 mod network;
 mod pause;
 mod queue;
@@ -33,7 +35,7 @@ mod stop;
 mod workers;
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
@@ -50,6 +52,10 @@ use little_raft_node::{
 };
 
 pub(crate) use self::background::Background;
+pub(crate) use self::feed::Entries;
+use self::feed::Feed;
+use self::idle::INVITATIONS;
+pub(crate) use self::idle::Invitation;
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 use self::read_snapshot::Downloads;
@@ -64,11 +70,12 @@ use crate::transport::Cluster;
 pub(crate) struct RuntimeSettings {
     /// The settings for repairs. Without them, corruption stops the replica.
     pub(crate) healing: Option<Healing>,
+    /// The default timeout of requests.
+    pub(crate) timeout: std::time::Duration,
     /// The size of outgoing snapshot chunks.
     pub(crate) chunk_bytes: usize,
     /// Set when a stop is requested.
     pub(crate) stopping: Cancellation,
-    pub(crate) bootstrap: Bootstrap,
     #[cfg(feature = "testing")]
     pub(crate) partition: crate::partition::Partition,
 }
@@ -99,7 +106,12 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     inbox: Queue<NodeInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
+    /// What an idle replica waits for. It is closed once an engine starts.
+    invitations: Queue<Invitation>,
     blocked: Mutex<Blocked>,
+    pub(crate) feed: Feed,
+    /// The transport, which the driver owns.
+    cluster: OnceLock<Weak<dyn Cluster>>,
     pub(crate) status: Arc<SharedStatus>,
     downloads: Mutex<Downloads>,
     /// The handler for client requests, which is set once the replica has a handle.
@@ -124,7 +136,10 @@ impl<M: RawStateMachine> Runtime<M> {
             inbox: Queue::new(EXTERNAL_LIMITS),
             log: Queue::new(EXTERNAL_LIMITS),
             apply: Queue::new(EXTERNAL_LIMITS),
+            invitations: Queue::new(INVITATIONS),
             blocked: Mutex::default(),
+            feed: Feed::new(),
+            cluster: OnceLock::new(),
             status: Arc::new(status),
             downloads: Mutex::default(),
             request_handler: OnceLock::new(),
@@ -142,6 +157,7 @@ impl<M: RawStateMachine> Runtime<M> {
         *lock(&self.blocked) = Blocked::default();
         *lock(&self.downloads) = Some(Default::default());
         self.cancellation.reset();
+        self.invitations.close();
         self.log.open();
         self.apply.open();
         self.inbox.open();
@@ -156,7 +172,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self: &Arc<Self>,
         workers: Workers<M>,
         peers: RemotePeers,
-        member_file: Option<MemberFileWriter>,
+        member_file: Option<(MemberFileWriter, Bootstrap)>,
         markers: Option<SkipMarkers>,
         recorder: Option<RecordWriter>,
     ) -> io::Result<Background<M>> {

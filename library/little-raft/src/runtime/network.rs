@@ -1,19 +1,21 @@
 //! Passes traffic between the transport, which uses addresses, and the engine, which uses ids.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
+use little_raft_core::message::Body;
 use little_raft_core::{Input, Message, ReplicaId};
 use little_raft_engine::error::Rejected;
 use little_raft_engine::event::Event;
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Engine, EngineInput};
+use little_raft_engine::{ADDRESS_BYTES_MAX, Engine, EngineInput};
 
 use super::stop::lock;
-use super::{Runtime, SharedCluster};
-use crate::transport::Deliver;
+use super::{Invitation, Runtime, SharedCluster};
+use crate::transport::{Deliver, Reply};
 
 /// The maximum number of requests that are executed concurrently, each on a thread.
 pub(super) const REQUESTS_MAX: usize = 256;
@@ -38,13 +40,31 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
+    pub(crate) fn use_transport(&self, cluster: &SharedCluster) {
+        self.cluster.get_or_init(|| Arc::downgrade(cluster));
+    }
+
+    /// Sends a request to a member. Drops `reply` if the member or the transport is gone.
+    pub(crate) fn request(&self, to: ReplicaId, request: Bytes, timeout: Duration, reply: Reply) {
+        let cluster = self.cluster.get().and_then(Weak::upgrade);
+        if let Some((cluster, address)) = cluster.zip(self.route(to)) {
+            cluster.request(&address, request, timeout, reply);
+        }
+    }
+
+    fn route(&self, to: ReplicaId) -> Option<Arc<str>> {
+        Some(
+            lock(&self.routes)
+                .iter()
+                .find(|(id, _)| *id == to)?
+                .1
+                .clone(),
+        )
+    }
+
     /// Sends an acknowledgment from the log thread.
     pub(super) fn acknowledge(&self, cluster: &SharedCluster, reply: Box<Message>) {
-        let route = lock(&self.routes)
-            .iter()
-            .find(|(id, _)| *id == reply.to)
-            .cloned();
-        if let Some((_, address)) = route {
+        if let Some(address) = self.route(reply.to) {
             self.send(cluster, &address, reply);
         }
     }
@@ -61,7 +81,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Traffic with unknown replicas is not reported, because a listener may keep state per id.
     fn is_observed(&self, peer: ReplicaId) -> bool {
-        self.status.observer.has_listener() && lock(&self.routes).iter().any(|(id, _)| *id == peer)
+        self.status.observer.has_listener() && self.route(peer).is_some()
     }
 
     /// Returns the replicas whose messages are sent to `address`.
@@ -90,6 +110,11 @@ impl<M: RawStateMachine> Runtime<M> {
 impl<M: RawStateMachine> Deliver for Runtime<M> {
     fn deliver(&self, message: Box<Message>) {
         let bytes = message.bytes();
+        if let (Body::Ping(ping), false) = (&message.body, self.is_partitioned()) {
+            if ping.source.len() <= ADDRESS_BYTES_MAX {
+                self.invite(Invitation::Ping(ping.source.clone()));
+            }
+        }
         if self.is_observed(message.from) {
             self.status.emit(&Event::Received(message.from, bytes));
         }

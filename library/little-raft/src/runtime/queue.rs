@@ -110,6 +110,10 @@ impl<T> Queue<T> {
         (!state.is_closed).then(|| state.take())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.lock().items.is_empty()
+    }
+
     /// Reopens a closed queue, and drops any items that its previous consumer has left.
     pub(super) fn open(&self) {
         if self.lock().is_closed {

@@ -12,10 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use little_raft_engine::ApplyWork;
+use little_raft_engine::callback::read_only;
 use little_raft_engine::error::StopReason;
 use little_raft_engine::pending::{self, Pending};
 use little_raft_engine::raw::RawStateMachine;
+use little_raft_engine::{Applier, ApplyWork};
 use little_raft_node::NodeInput;
 
 use super::Runtime;
@@ -25,6 +26,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// released.
     pub(crate) fn stop(&self) -> Pending<(), StopReason> {
         self.settings.stopping.cancel();
+        self.invitations.close();
         self.push(NodeInput::Stop(StopReason::Requested));
         self.stopped.wait()
     }
@@ -63,15 +65,18 @@ impl<M: RawStateMachine> Runtime<M> {
         self.fail(reason);
     }
 
-    /// Stops the engine if `find` reports corruption in the current state machine.
+    /// Stops the engine if `check` reports corruption in the current state machine.
     pub(crate) fn report_corruption(
         self: &Arc<Self>,
-        find: impl FnOnce(&M) -> Option<String> + Send + 'static,
+        check: impl FnOnce(&M) -> io::Result<()> + Send + 'static,
     ) {
         let runtime = self.clone();
-        let check = move |applier: Result<&little_raft_engine::Applier<M>, _>| {
-            if let Some(text) = applier.ok().and_then(|it| find(it.machine())) {
-                runtime.fail_after_transfer(StopReason::CorruptState(text.into()));
+        let check = move |applier: Result<&Applier<M>, _>| {
+            let error = applier
+                .ok()
+                .and_then(|it| read_only("check", || check(it.machine())).ok()?.err());
+            if let Some(error) = error.filter(|it| it.kind() == io::ErrorKind::InvalidData) {
+                runtime.fail_after_transfer(StopReason::CorruptState(error.to_string().into()));
             }
         };
         self.apply.push(ApplyWork::Export(Box::new(check)));

@@ -13,7 +13,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::{self, SnapshotFiles};
 use little_raft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
-    SnapshotJob,
+    SnapshotJob, Unavailable,
 };
 use little_raft_node::clock::coarse_uptime;
 use little_raft_node::{PoisonEntries, SkipMarkers, SkipStep, TRACE_FILE, clock};
@@ -28,6 +28,10 @@ const RETRY_FULL: Duration = Duration::from_millis(200);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the log and the skip markers are polled for a poison entry.
 const SKIP_INTERVAL: Duration = Duration::from_millis(20);
+/// The reads among the work that the apply thread takes at once may run for this fraction of the
+/// timeout. The remaining ones are rejected if newer work is waiting, so that under overload no
+/// request waits for more than two such rounds.
+const READ_SHARE: u32 = 8;
 /// How long a stopping replica continues to apply committed entries.
 const STOP_GRACE: Duration = Duration::from_millis(250);
 
@@ -152,10 +156,19 @@ fn apply_all<M: RawStateMachine>(
     let mut snapshot_error = None;
     while let Some(taken) = runtime.apply.take(Duration::MAX) {
         works.extend(taken);
+        let mut read_budget = runtime.settings.timeout / READ_SHARE;
         while !runtime.cancellation.is_cancelled() {
             let Some(work) = works.pop_front() else { break };
-            let slice_end = coarse_uptime() + APPLY_SLICE;
+            let (is_read, started_at) = (matches!(work, ApplyWork::Read(_)), coarse_uptime());
+            if is_read && read_budget.is_zero() && !runtime.apply.is_empty() {
+                Unavailable::Busy.discard(work);
+                continue;
+            }
+            let slice_end = started_at + APPLY_SLICE;
             let mut done = applier.run_until(work, &mut || coarse_uptime() >= slice_end)?;
+            if is_read {
+                read_budget = read_budget.saturating_sub(coarse_uptime() - started_at);
+            }
             if let Some(rest) = done.rest.take() {
                 works.push_front(rest);
             }

@@ -11,7 +11,7 @@ use little_raft_engine::callback::read_only;
 use little_raft_engine::error::{MembersError, ProposeError, ReadError, TransferError};
 use little_raft_engine::proposal::ProposeOptions;
 use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::{Responder, Waiter};
+use little_raft_engine::{Responder, SessionCommand, Waiter};
 use little_raft_node::{Demotion, PeerReply, Status};
 
 use crate::client::request::{Failure, RemoteStatus, Request};
@@ -100,6 +100,31 @@ fn serve<M: RawStateMachine>(
                 .unwrap_or(Err(ReadError::NoLeader));
             answer.map_err(Failure::from)
         }
+        Request::Read(query) => {
+            let replica = replica()?;
+            let Some(handler) = replica.query_handler() else {
+                let text = "the replica does not serve queries; start it with `serve_queries`";
+                return Some(Err(Failure::Rejected(text.into())));
+            };
+            let bytes_max = replica.command_bytes_max();
+            let answer = replica.read(move |machine| handler(machine, &query));
+            drop(replica);
+            match answer
+                .wait_timeout(time)
+                .unwrap_or(Err(ReadError::NoLeader))
+            {
+                Ok(Ok(answer)) if answer.len() <= bytes_max => Ok(answer),
+                Ok(Ok(_)) => Err(Failure::Rejected("the answer is too large to send".into())),
+                Ok(Err(error)) => Err(Failure::Rejected(format!(
+                    "invalid query or answer: {error}"
+                ))),
+                Err(error) => Err(error.into()),
+            }
+        }
+        Request::Close(session) => {
+            let closed = replica()?.session_command(&SessionCommand::Close(session));
+            closed.wait().map(|_| Bytes::new()).map_err(Failure::from)
+        }
         Request::Members => members(replica, time)?.map(|members| members.to_bytes()),
         Request::Change { changes, version } => {
             let mut change = MemberChange::new().expecting(version).within(time);
@@ -135,7 +160,7 @@ fn serve<M: RawStateMachine>(
         Request::PeerInfo => Ok(peer_info(&replica()?)),
         Request::Report => Ok(report(&replica()?)),
         Request::Transfer(to) => {
-            let transferred = replica()?.transfer_leadership(Some(to));
+            let transferred = replica()?.transfer_leadership(to);
             let leader = transferred.wait().map_err(Failure::from);
             leader.map(|leader| leader.to_bytes())
         }
@@ -259,9 +284,9 @@ impl From<ProposeError> for Failure {
         match error {
             ProposeError::SessionExpired { .. } => Self::SessionExpired,
             ProposeError::Unknown(_) => Self::Unknown(text),
+            ProposeError::Settled { .. } => Self::NoReply("its response was discarded".into()),
             // A retry would fail in the same way.
             ProposeError::TooLarge { .. }
-            | ProposeError::Settled { .. }
             | ProposeError::NumberTaken { .. }
             | ProposeError::InvalidCommand(_)
             | ProposeError::UpgradeRequired { .. }
@@ -285,6 +310,7 @@ impl From<TransferError> for Failure {
     fn from(error: TransferError) -> Self {
         match error {
             TransferError::TimedOut => Self::Unknown(error.to_string()),
+            TransferError::NotLeader { .. } => Self::Transient(error.to_string()),
             _ => Self::Rejected(error.to_string()),
         }
     }
@@ -297,7 +323,9 @@ impl From<MembersError> for Failure {
         match error {
             Rejected(ChangeError::Lagging(..)) => Self::Lagging(text),
             Rejected(ChangeError::Unconfirmed) => Self::Transient(text),
-            Empty | ZeroId | BadAddress { .. } | Rejected(_) => Self::Rejected(text),
+            Empty | ZeroId | BadAddress { .. } | MembersError::TooLarge { .. } | Rejected(_) => {
+                Self::Rejected(text)
+            }
             NotCaughtUp { .. } | Undone { .. } | Unknown => Self::Unknown(text),
             _ => Self::Transient(text),
         }

@@ -21,7 +21,7 @@ use thiserror::Error;
 
 pub use crate::partition::Partition;
 pub use cluster::cluster;
-pub use state_machine::state_machine;
+pub use state_machine::{durable_state_machine, state_machine};
 pub use storage::storage;
 pub use upgrade::upgrade;
 

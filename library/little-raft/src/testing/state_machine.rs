@@ -1,16 +1,21 @@
 //! The conformance check for a state machine.
 
+use std::cell::Cell;
 use std::fmt::Debug;
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
 use bytes::Bytes;
+use little_raft_core::{Codec, Position};
 use little_raft_engine::Context;
-use little_raft_engine::raw::{RawStateMachine, Snapshot};
+use little_raft_engine::raw::{DurableStateMachine, Kind, LibraryState, RawStateMachine, Snapshot};
 
 use super::{Violation, ensure, violation};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
+const DURABLE: &str = "after `sync`, the last commit is durable and survives reopening";
 const COMMANDS: &str = "every command can be encoded, decoded and applied";
 const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 
@@ -18,7 +23,8 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 /// commands and responses survive encoding. `factory` returns the initial state.
 ///
 /// States and responses are compared with `==`, so `PartialEq` must cover all replicated data. A
-/// state machine that stores its state on disk can implement it by comparing digests.
+/// state machine that stores its state on disk can compare its contents, and should use
+/// [`durable_state_machine`].
 ///
 /// Pass a few hundred commands, including invalid ones. The simulator (`littleraft-sim`) also tests
 /// crashes and network faults.
@@ -78,6 +84,47 @@ where
     })
 }
 
+/// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that it
+/// resumes from each commit after it is reopened. `open` receives empty subdirectories of `dir`.
+///
+/// # Errors
+/// Returns the first violated requirement.
+///
+/// # Panics
+/// Panics if an empty directory cannot be created or opened.
+pub fn durable_state_machine<M>(
+    dir: &Path,
+    open: impl Fn(&Path) -> io::Result<M>,
+    commands: impl IntoIterator<Item = M::Command, IntoIter: Clone>,
+) -> Result<(), Violation>
+where
+    M: DurableStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    let created = Cell::new(0);
+    let create = || {
+        let dir = dir.join(created.replace(created.get() + 1).to_string());
+        let machine = fs::create_dir_all(&dir).and_then(|()| open(&dir));
+        (machine.expect("empty directory should open"), dir)
+    };
+    let commands = commands.into_iter();
+    state_machine(|| create().0, commands.clone())?;
+    let ((mut machine, dir), (mut other, _)) = (create(), create());
+    for (number, command) in commands.enumerate() {
+        let step = Step::new::<M>(number, &command, M::VERSION)?;
+        step.apply(&mut machine, COMMANDS)?;
+        step.apply(&mut other, COMMANDS)?;
+        machine
+            .sync()
+            .map_err(|error| step.failed(DURABLE, error))?;
+        step.compare(DURABLE, "commits", &step.committed(), &machine.durable())?;
+        drop(machine);
+        machine = open(&dir).map_err(|error| step.failed(DURABLE, error))?;
+        step.compare(DURABLE, "commits", &step.committed(), &machine.durable())?;
+        step.compare_states(DURABLE, &other, &machine)?;
+    }
+    Ok(())
+}
+
 /// An encoded command and the context in which it is applied.
 #[derive(Clone)]
 pub(super) struct Step {
@@ -115,10 +162,28 @@ impl Step {
         let command = (M::COMMAND_ENCODING.decode)(&self.command);
         let response = command.and_then(|command| machine.apply(command, &self.context));
         let response = response.map_err(|error| self.failed(requirement, error))?;
+        self.commit(machine, requirement)?;
         if machine.wake_at().is_some_and(|at| at <= self.context.time) {
             machine.wake(&self.context);
+            self.commit(machine, requirement)?;
         }
         Ok(response)
+    }
+
+    /// Returns the arguments of the commit that follows this command.
+    fn committed(&self) -> (Position, LibraryState) {
+        let index = self.context.index;
+        (Position::new(index, 1), LibraryState(index.to_bytes()))
+    }
+
+    fn commit<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        requirement: &'static str,
+    ) -> Result<(), Violation> {
+        let (position, library) = self.committed();
+        M::Kind::commit(machine, position, &library)
+            .map_err(|error| self.failed(requirement, error))
     }
 
     /// Advances to the next index and to `time`, and returns the context for firing a timer.
@@ -128,7 +193,7 @@ impl Step {
         &self.context
     }
 
-    pub(super) fn failed(&self, requirement: &'static str, error: std::io::Error) -> Violation {
+    pub(super) fn failed(&self, requirement: &'static str, error: io::Error) -> Violation {
         violation(
             requirement,
             format!("command {} failed: {error}", self.number),
@@ -182,5 +247,7 @@ pub(super) fn restore<M: RawStateMachine>(
         .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
     let read = machine.restore(&mut &bytes[..]);
     read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
+    let committed = M::Kind::commit(&mut machine, Position::default(), &LibraryState::default());
+    committed.map_err(|error| violation(requirement, format!("committing failed: {error}")))?;
     Ok(machine)
 }

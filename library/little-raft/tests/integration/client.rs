@@ -6,8 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use little_raft::cluster::{MemberChange, ReplicaId};
-use little_raft::error::ClientError;
-use little_raft::{Builder, Client, Replica};
+use little_raft::error::{ClientError, ProposeError};
+use little_raft::request::ProposeOptions;
+use little_raft::{Builder, Client, Queryable, Replica};
 
 use crate::common::{
     Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
@@ -278,4 +279,88 @@ fn request_to_a_stopped_replica_is_definitely_not_executed() {
         matches!(failed, Err(ClientError::Unavailable(_))),
         "{failed:?}"
     );
+}
+
+#[test]
+fn idle_clients_do_not_lock_out_another() {
+    let cluster = TestCluster::new("client-idle", 1);
+    // The replica accepts 256 connections.
+    let clients = Vec::from_iter((0..260).map(|_| Client::<Journal>::new([cluster.address(1)])));
+    for client in &clients {
+        outcome(
+            client
+                .clone()
+                .timeout(TIMEOUT / 4)
+                .status(cluster.address(1)),
+        )
+        .unwrap();
+    }
+    assert_eq!(outcome(clients[0].propose("a".into())), Ok(1));
+}
+
+#[test]
+fn dropped_client_closes_its_session() {
+    let cluster = TestCluster::new("client-close", 1);
+    let replica = cluster.running().next().unwrap();
+    let client = Client::<Journal>::new([cluster.address(1)]);
+    outcome(client.propose("a".into())).unwrap();
+    let options =
+        ProposeOptions::new().once(replica.subscribe(1).blocking_recv().unwrap().once.unwrap());
+    let retry = || outcome(replica.propose_with("a".into(), options));
+    assert_eq!(retry().map(|it| it.response), Ok(1));
+    drop(client);
+    let error = until("the end of the session", || retry().err());
+    assert!(
+        matches!(error, ProposeError::SessionExpired { .. }),
+        "{error}"
+    );
+}
+
+#[test]
+fn any_replica_transfers_leadership() {
+    let cluster = TestCluster::new("client-transfer", 3);
+    let to = until("a forwarded transfer", || {
+        let follower = cluster
+            .running()
+            .find(|it| it.status().leader.is_some_and(|id| id != it.id()))?;
+        let leader = outcome(follower.transfer_leadership(Some(follower.id())));
+        leader
+            .ok()
+            .inspect(|leader| assert_eq!(*leader, follower.id()))
+    });
+    let (client, to) = (
+        Client::<Journal>::new([cluster.address(to.0 % 3 + 1)]),
+        ReplicaId(to.0 % 3 + 1),
+    );
+    let leader = until("a client's transfer", || {
+        outcome(client.transfer_leadership(Some(to))).ok()
+    });
+    assert_eq!(leader, to);
+}
+
+impl Queryable for Journal {
+    type Query = usize;
+    type Answer = String;
+
+    fn query(&self, index: usize) -> String {
+        self.commands[index].clone()
+    }
+}
+
+#[test]
+fn failed_query_is_rejected() {
+    let mut cluster = TestCluster::new("client-query", 1);
+    let client = Client::<Journal>::new([cluster.address(1)]);
+    outcome(client.propose("a".into())).unwrap();
+    let error = outcome(client.query(0)).unwrap_err();
+    assert!(error.to_string().contains("`serve_queries`"), "{error}");
+
+    stop(cluster.replicas[0].take());
+    let builder = cluster.builder(1).members(cluster.members.clone());
+    let _replica = builder.serve_queries().start(Journal::default).unwrap();
+    assert_eq!(outcome(client.query(0)).unwrap(), "a");
+    assert!(matches!(
+        outcome(client.query(1)),
+        Err(ClientError::Rejected(_))
+    ));
 }

@@ -400,7 +400,7 @@ fn divergence_is_remembered_until_the_data_is_moved_aside() {
 #[test]
 fn volume_of_another_member_is_not_repaired() {
     let mut member = Stateless::new();
-    member.healing = member.healing.replica(ReplicaId(2));
+    member.healing.replica = Some(ReplicaId(2));
     let repaired = member.repair(Corruption::State, &FakePeers::new());
     assert!(matches!(repaired, Err(HealError::Alone)), "{repaired:?}");
 }

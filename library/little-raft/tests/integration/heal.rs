@@ -337,12 +337,14 @@ fn diverged_state_is_discarded_only_for_same_version() {
     let mut cluster = TestCluster::new("heal-differs");
     cluster.stop(3);
     let differs = Corruption::Diverged(7);
-    let rejected = repair(&cluster.healing(3).version("2"), &differs);
+    let mut healing = cluster.healing(3);
+    healing.version = "2".into();
+    let rejected = repair(&healing, &differs);
     assert!(
         matches!(rejected, Err(HealError::OtherVersion(_))),
         "{rejected:?}"
     );
-    let healing = cluster.healing(3).version(Journal::VERSION.to_string());
+    healing.version = Journal::VERSION.to_string();
     repair(&healing, &differs).expect("repair should succeed");
     cluster.start(3);
     cluster.await_healthy(3);
@@ -518,7 +520,8 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
     snapshots.iter().for_each(|path| flip_a_bit(path));
     cluster.start(1);
 
-    let healing = cluster.healing(3).state(&state);
+    let mut healing = cluster.healing(3);
+    healing.state.push(state.clone());
     let rejected = attempt_repair(&healing, &Corruption::State("a test".into()));
     assert!(
         matches!(rejected, Err(HealError::Waiting(_))),

@@ -38,7 +38,7 @@ struct Probe {
     /// The fault to inject into the next command.
     fault: Mutex<Fault>,
     /// The error that the next call to the factory returns.
-    open_error: Mutex<Option<StorageError>>,
+    open_error: Mutex<Option<io::Error>>,
     has_no_digest: AtomicBool,
     fails_snapshots: AtomicBool,
     opened: AtomicU64,
@@ -55,7 +55,7 @@ struct Tally {
 }
 
 impl Tally {
-    fn open(dir: &Path, probe: &Arc<Probe>) -> Result<Self, StorageError> {
+    fn open(dir: &Path, probe: &Arc<Probe>) -> io::Result<Self> {
         if let Some(error) = probe
             .open_error
             .lock()
@@ -278,7 +278,8 @@ impl Three {
     fn begin_blocked_repair(&self) {
         self.compact();
         stop(self.replicas[..2].to_vec());
-        self.third().report_corruption(|_| Some("bad page".into()));
+        self.third()
+            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
         outcome(self.third().status_when(|status| status.repair.is_some()))
             .expect("replica should not stop");
     }
@@ -509,7 +510,7 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
             .lock()
             .expect("lock should not be poisoned") = Some(error)
     };
-    fail_open(StorageError::fatal("permission denied"));
+    fail_open(io::Error::other("permission denied"));
     let started = three.start(3).map(drop);
     assert!(matches!(
         started,
@@ -517,7 +518,7 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     ));
     assert!(three.dir.0.join("3/state/tally").exists());
 
-    fail_open(StorageError::Corrupt("bad header".into()));
+    fail_open(io::Error::new(ErrorKind::InvalidData, "bad header"));
     three
         .replicas
         .push(three.start(3).expect("repair should succeed"));
@@ -531,7 +532,7 @@ fn failed_restart_stops_the_replica() {
         .probe
         .open_error
         .lock()
-        .expect("lock should not be poisoned") = Some(StorageError::fatal("no disk"));
+        .expect("lock should not be poisoned") = Some(io::Error::other("no disk"));
     three.inject(Fault::CorruptApply);
     let reason = until("the stop", || three.third().status().stopped);
     let expected = StopReason::StartFailed {
@@ -557,7 +558,9 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
         builder.healing(|healing| healing.repairs_per_day = 0)
     });
     let assert_stops = |three: &Three| {
-        three.third().report_corruption(|_| Some("bad page".into()));
+        three
+            .third()
+            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
         let reason = until("the stop", || three.third().status().stopped);
         assert_eq!(reason, StopReason::CorruptState("bad page".into()));
         assert!(three.dir.0.join("3/state/tally").exists());
@@ -676,7 +679,8 @@ fn corrupt_state_is_rebuilt_from_a_complete_log_without_peers() {
     three.propose("the last command");
     three.await_intact();
     stop(three.replicas.clone());
-    *three.probe.open_error.lock().unwrap() = Some(StorageError::Corrupt("bad page".into()));
+    *three.probe.open_error.lock().unwrap() =
+        Some(io::Error::new(ErrorKind::InvalidData, "bad page"));
     three.replicas = vec![three.start(3).unwrap()];
     until("the log is replayed", || {
         outcome(three.replicas[0].read_stale(|it| it.count))

@@ -104,23 +104,6 @@ fn transfer_without_target_picks_another_voter() {
 }
 
 #[test]
-fn transfer_on_follower_names_leader() {
-    let cluster = TestCluster::stable(3);
-    let (id, follower) = (ReplicaId(cluster.leader()), cluster.follower());
-    for to in [None, Some(ReplicaId(follower)), Some(id)] {
-        let error = outcome(cluster.at(follower).transfer_leadership(to));
-        assert_eq!(error, Err(TransferError::NotLeader { leader: Some(id) }));
-        let text = error
-            .expect_err("transfer should fail on a follower")
-            .to_string();
-        assert!(
-            text.contains(&format!("send the request to replica {id}")),
-            "{text}"
-        );
-    }
-}
-
-#[test]
 fn transfer_without_other_voters_fails() {
     let cluster = TestCluster::new(1);
     cluster.leader();

@@ -19,6 +19,9 @@
 //! The *cluster id* is a hash of the token and the initial members. Members that have all lost their
 //! data could bootstrap it again, so the first leader also commits a random *instance id*.
 //!
+//! An *idle* replica takes these steps only once it is initialized, or once a member that lists it
+//! has pinged it ([`Bootstrap::is_invited_by`]).
+//!
 //! Peers may have been down in step 1, so a running replica repeats the check
 //! ([`Bootstrap::check_cluster`]).
 
@@ -30,7 +33,7 @@ use std::time::Duration;
 
 use little_raft_core::{Config, Identity, Member};
 use little_raft_engine::error::StartError;
-use little_raft_engine::identity::{cluster_id, is_bootstrapped_by, token_hash};
+use little_raft_engine::identity::{canonical_address, cluster_id, is_bootstrapped_by, token_hash};
 
 use self::decision::{Decision, decide};
 pub use self::decision::{Directory, Settings, is_token_of};
@@ -54,6 +57,10 @@ pub struct Bootstrap {
     pub advertised: Option<String>,
     /// The configured addresses of other members.
     pub addresses: Vec<String>,
+    /// Whether a replica without a cluster waits to be initialized or added.
+    pub is_idle: bool,
+    /// Whether a sole initial member keeps the existing state of its state machine.
+    pub imports: bool,
     /// Whether a member that has lost its data rejoins by itself.
     pub is_self_healing: bool,
     /// How long an initial member waits for the others before a majority bootstraps a cluster.
@@ -176,6 +183,36 @@ impl Bootstrap {
     pub fn token_hash(&self) -> Option<u64> {
         let token = &self.settings.token;
         (!self.joins() || !token.is_empty()).then(|| token_hash(token))
+    }
+
+    /// Returns whether an idle replica accepts the cluster of `peer`.
+    pub fn is_invited_by(&self, peer: &PeerReply) -> bool {
+        let Settings {
+            id, address, token, ..
+        } = &self.settings;
+        let is_own = |member: &Member| {
+            member.id == *id && canonical_address(&member.address) == canonical_address(address)
+        };
+        peer.has_leader
+            && peer.token_hash == Some(token_hash(token))
+            && peer.members.iter().any(is_own)
+    }
+
+    /// A replica with a member file has lost its data, and rejoins its cluster instead.
+    pub(crate) fn is_idle_with(&self, stored: &Stored) -> bool {
+        let is_own = |file: &MemberFile| file.identity.replica == self.settings.id;
+        self.is_idle
+            && stored.directory == Directory::Empty
+            && !stored.file.as_ref().is_some_and(is_own)
+    }
+
+    pub(crate) fn may_import(&self) -> bool {
+        self.imports
+            && self
+                .settings
+                .initial_members
+                .as_ref()
+                .is_some_and(|it| it.len() == 1)
     }
 
     fn joins(&self) -> bool {

@@ -71,7 +71,7 @@ pub struct Healing {
     /// The directory of the log, which is `dir` or a subdirectory of it.
     pub log_dir: PathBuf,
     /// The files and directories of a durable state machine, which are moved aside if the state is
-    /// corrupt. They must be on the same file system as the log.
+    /// corrupt.
     pub state: Vec<PathBuf>,
     /// The configured addresses of other members.
     pub addresses: Vec<String>,

@@ -206,6 +206,16 @@ impl Healing {
         let to = dir.join(path.file_name().unwrap_or_default());
         match self.disk.rename(path, &to) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            // The state is on another file system, so it stays there until an operator deletes it.
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                let beside = path.with_extension(dir.file_name().unwrap_or_default());
+                self.disk.remove_dir(&beside)?;
+                self.disk.rename(path, &beside)?;
+                tracing::warn!(
+                    "moved the old state to {}; delete it after the repair",
+                    beside.display()
+                );
+            }
             moved => moved?,
         }
         // Sync the new name first, so that a crash cannot lose both names.

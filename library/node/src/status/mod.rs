@@ -37,6 +37,8 @@ pub struct SharedStatus {
 enum Phase {
     /// The first engine has not started yet.
     Opening,
+    /// The replica waits to be initialized or added to a cluster.
+    Idle,
     Running,
     /// The engine has ended for this reason, and a repair is expected to replace it.
     Repairing(StopReason, Repair),
@@ -252,6 +254,11 @@ impl SharedStatus {
         self.lock().out_of_contact()
     }
 
+    /// Records that the replica has no cluster yet.
+    pub fn set_idle(&self) {
+        self.enter(Phase::Idle, |old| matches!(old, Phase::Opening));
+    }
+
     /// Publishes why the engine stops. A repair follows if the reason is corruption. Only the first
     /// call for each engine has an effect.
     pub fn engine_stopped(&self, reason: StopReason) {
@@ -260,7 +267,9 @@ impl SharedStatus {
             Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), SystemTime::now())),
             None => Phase::Stopped(reason),
         };
-        self.enter(phase, |old| matches!(old, Phase::Opening | Phase::Running));
+        self.enter(phase, |old| {
+            matches!(old, Phase::Opening | Phase::Idle | Phase::Running)
+        });
     }
 
     /// Publishes the final stop reason, even during a repair, unless there already is one.
@@ -305,6 +314,7 @@ impl SharedStatus {
     pub fn unavailable(&self) -> Unavailable {
         match self.lock().phase {
             Phase::Stopped(_) => Unavailable::Stopped,
+            Phase::Idle => Unavailable::Idle,
             _ => Unavailable::Repairing,
         }
     }
@@ -317,7 +327,7 @@ impl SharedStatus {
     /// Returns why the engine has ended, even if a repair follows.
     pub fn stop_reason(&self) -> Option<StopReason> {
         match &self.lock().phase {
-            Phase::Opening | Phase::Running => None,
+            Phase::Opening | Phase::Idle | Phase::Running => None,
             Phase::Repairing(reason, _) | Phase::Stopped(reason) => Some(reason.clone()),
         }
     }
@@ -438,7 +448,7 @@ impl Inner {
                     repair.waiting = Some("no leader is known".into());
                 }
             }
-            Phase::Opening | Phase::Running => {}
+            Phase::Opening | Phase::Idle | Phase::Running => {}
         }
         status
     }

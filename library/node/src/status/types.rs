@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use little_raft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
 use little_raft_engine::Versions;
-use little_raft_engine::error::{Rejected, StopReason, TransferError};
+use little_raft_engine::error::{Rejected, StopReason};
 use little_raft_engine::event::Repair;
+use serde::{Serialize, Serializer};
 
-/// A snapshot of a replica's status, returned by `Replica::status`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Status {
     /// The id of the replica.
@@ -19,8 +20,10 @@ pub struct Status {
     /// The id of the cluster.
     pub cluster_id: u64,
     /// The committed instance id.
+    #[serde(skip)]
     pub(crate) instance: Option<InstanceId>,
     /// The hash of the cluster's token, or of the configured one until the membership has it.
+    #[serde(skip)]
     pub(crate) token_hash: Option<u64>,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
@@ -49,6 +52,7 @@ pub struct Status {
     /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
     /// The members of the cluster.
+    #[serde(serialize_with = "as_list")]
     pub members: Arc<[Member]>,
     /// The version of the membership, which increases with every change.
     pub members_version: u64,
@@ -78,18 +82,23 @@ pub struct Status {
     /// The maximum fsync latency of the log during the last one to two minutes.
     pub flush: Duration,
     /// The members to which the TCP transport has no connection, each with the last error.
+    #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
     /// The most recent error with which a peer rejected a connection from this replica. This field
     /// is set only while this replica has no leader.
+    #[serde(serialize_with = "as_text")]
     pub rejected: Option<Rejected>,
     /// The last repair, which may still be in progress.
     pub repair: Option<Repair>,
     /// The I/O error that is preventing entries from being applied. It is cleared when a retry
     /// succeeds.
+    #[serde(serialize_with = "as_text")]
     pub apply_error: Option<ApplyError>,
     /// The reason why the last snapshot failed. The log keeps growing until a snapshot succeeds.
+    #[serde(serialize_with = "as_text")]
     pub snapshot_error: Option<Arc<str>>,
     /// The reason why the replica has stopped permanently. It remains `None` during a repair.
+    #[serde(serialize_with = "as_text")]
     pub stopped: Option<StopReason>,
 }
 
@@ -134,7 +143,7 @@ impl std::fmt::Display for ApplyError {
 }
 
 /// The replication progress of a follower, as tracked by the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Follower {
     /// The id of the follower.
@@ -226,28 +235,20 @@ impl Status {
         let own = self.members.iter().find(|member| member.id == self.id);
         own.is_some_and(|member| member.witness)
     }
-
-    /// Checks that leadership can be transferred to `to`, or to any member if it is `None`.
-    #[doc(hidden)]
-    pub fn check_transfer(&self, to: Option<ReplicaId>) -> Result<(), TransferError> {
-        if self.state != State::Leader {
-            let leader = self.leader;
-            return Err(TransferError::NotLeader { leader });
-        }
-        let Some(id) = to else {
-            let has_successor = self.has_successor();
-            return has_successor
-                .then_some(())
-                .ok_or(TransferError::NoOtherCandidate);
-        };
-        match self.members.iter().find(|member| member.id == id) {
-            Some(member) if member.witness => Err(TransferError::Witness { id }),
-            Some(member) if could_lead(member) => Ok(()),
-            _ => Err(TransferError::NotAVoter { id }),
-        }
-    }
 }
 
 fn could_lead(member: &Member) -> bool {
     member.role == Some(Role::Voter) && !member.witness
+}
+
+fn as_list<S: Serializer>(members: &[Member], out: S) -> Result<S::Ok, S::Error> {
+    out.collect_seq(members)
+}
+
+fn as_text<S: Serializer>(error: &Option<impl ToString>, out: S) -> Result<S::Ok, S::Error> {
+    error.as_ref().map(ToString::to_string).serialize(out)
+}
+
+fn as_texts<S: Serializer>(map: &BTreeMap<ReplicaId, Arc<str>>, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_map(map.iter().map(|(id, error)| (id, &**error)))
 }

@@ -5,9 +5,9 @@
 //! runtime is created each time the store is opened.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
+use std::{io, thread};
 
-use little_raft::error::{StartError, StopReason, StorageError};
+use little_raft::error::{StartError, StopReason};
 use little_raft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
@@ -172,16 +172,17 @@ fn start_replica(
                 ServeError::Store(error) => error.corruption(),
                 _ => None,
             };
-            let summary = damage.map_or_else(
-                || StorageError::fatal(&error),
-                |damage| StorageError::Corrupt(damage.into()),
-            );
+            let summary = damage.map_or_else(|| io::Error::other(error.to_string()), corruption);
             lock(&shared).failure = Some(error);
             Err(summary)
         }
     })?;
     replica.started().wait()?;
     Ok(replica)
+}
+
+fn corruption(text: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
@@ -202,7 +203,10 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
     if !matches!(error, StoreError::Corrupt { .. }) {
         return Some(StopReason::Machine(error.to_string().into()));
     }
-    replica.report_corruption(|store| store.reader().failure()?.corruption());
+    replica.report_corruption(|store| {
+        let found = store.reader().failure().and_then(|it| it.corruption());
+        found.map_or(Ok(()), |text| Err(corruption(text)))
+    });
     ended().await.stopped
 }
 

@@ -6,7 +6,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use little_raft::config::HealingOptions;
 use little_raft::raw::DurableStateMachine;
 use little_raft::testing::remote_peers;
 use little_raft_api::etcdserverpb::PutRequest;
@@ -198,13 +197,9 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
         return;
     };
     let data = data(&three[2]);
-    let healing = Healing {
-        log_dir: data.join("raft"),
-        ..Healing::new(&data)
-    };
-    let mut options = HealingOptions::default();
-    options.repairs_per_day = 1000;
-    let healing = healing.state(data.join("large")).options(options);
+    let mut healing = Healing::new(&data);
+    (healing.log_dir, healing.state) = (data.join("raft"), vec![data.join("large")]);
+    healing.options.repairs_per_day = 1000;
     let stays = |bytes: u64| {
         let large = fs::File::create(data.join("large")).expect("file should be created");
         large

@@ -167,10 +167,18 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         }
     }
 
+    /// Returns the user's state machine, unless the replica is a witness.
+    pub(super) fn machine(&self) -> Option<&M> {
+        match self {
+            Self::Full(replica) => Some(replica.machine().machine()),
+            Self::Witness(_) => None,
+        }
+    }
+
     /// Returns the digest of the state, if the state machine has one.
     pub(super) fn digest(&self) -> Option<u64> {
         match self {
-            Self::Full(replica) => replica.digest(),
+            Self::Full(replica) => replica.machine().digest(),
             Self::Witness(_) => None,
         }
     }

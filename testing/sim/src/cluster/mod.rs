@@ -158,8 +158,9 @@ impl std::error::Error for Failed {}
 ///
 /// This detects nondeterministic state machines (for example, ones that read a clock or iterate
 /// over a hash map), incomplete snapshots, and bugs in the library. If the state machine has a
-/// [`digest`], the replicas' states are compared after every command. Otherwise, only the responses
-/// are compared.
+/// [`digest`], the replicas' states are compared after every command. They are always compared with `==`
+/// at the end, so the order of a `HashMap` does not matter. Use [`Simulation`] for a state machine
+/// without `PartialEq`.
 ///
 /// [`digest`]: RawStateMachine::digest
 ///
@@ -170,9 +171,8 @@ impl std::error::Error for Failed {}
 /// test and prints each event.
 ///
 /// ```
-/// # use little_raft::raw::Encoding;
 /// # use little_raft::{Context, StateMachine};
-/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+/// #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
 /// struct Counter(u64);
 ///
 /// impl StateMachine for Counter {
@@ -185,8 +185,7 @@ impl std::error::Error for Failed {}
 ///     }
 /// }
 ///
-/// let encode = |add: u64| (Encoding::MESSAGE_PACK.encode)(&add).unwrap().to_vec();
-/// little_raft_sim::simulate(Counter::default, |chance| encode(chance.below(10)), 1..=3).unwrap();
+/// little_raft_sim::simulate(Counter::default, |chance| chance.below(10), 1..=3).unwrap();
 /// ```
 ///
 /// To check your own invariants, add assertions to `apply`. The following state machine fails
@@ -194,9 +193,8 @@ impl std::error::Error for Failed {}
 ///
 /// ```
 /// # use std::time::SystemTime;
-/// # use little_raft::raw::Encoding;
 /// # use little_raft::{Context, StateMachine};
-/// #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+/// #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
 /// struct Newest(Option<SystemTime>);
 ///
 /// impl StateMachine for Newest {
@@ -208,17 +206,18 @@ impl std::error::Error for Failed {}
 ///     }
 /// }
 ///
-/// let command = (Encoding::MESSAGE_PACK.encode)(&()).unwrap();
-/// let failed = little_raft_sim::simulate(Newest::default, |_| command.to_vec(), 1..=200);
+/// let failed = little_raft_sim::simulate(Newest::default, |_| (), 1..=200);
 /// let failed = failed.expect_err("each replica has its own clock");
 /// assert!(failed.to_string().contains("not deterministic"));
 /// ```
-pub fn simulate<M: RawStateMachine<Response: Debug>>(
+pub fn simulate<M: RawStateMachine<Response: Debug> + PartialEq, C: Into<M::Command>>(
     make: impl Fn() -> M,
-    workload: impl FnMut(&mut Chance<'_>) -> Vec<u8>,
+    workload: impl FnMut(&mut Chance<'_>) -> C,
     seeds: RangeInclusive<u64>,
 ) -> Result<Passed, Failed> {
-    Simulation::new(make, workload).run_all(seeds)
+    Simulation::new(make, workload)
+        .comparing_states()
+        .run_all(seeds)
 }
 
 /// Like [`simulate`], but for a state machine that persists its own state. `make` opens the state
@@ -228,9 +227,9 @@ pub fn simulate<M: RawStateMachine<Response: Debug>>(
 /// # Errors
 ///
 /// See [`simulate`].
-pub fn simulate_durable<M: RawStateMachine<Response: Debug>>(
+pub fn simulate_durable<M: RawStateMachine<Response: Debug>, C: Into<M::Command>>(
     make: impl Fn(&SimDisk) -> io::Result<M>,
-    workload: impl FnMut(&mut Chance<'_>) -> Vec<u8>,
+    workload: impl FnMut(&mut Chance<'_>) -> C,
     seeds: RangeInclusive<u64>,
 ) -> Result<Passed, Failed> {
     Simulation::durable(make, workload).run_all(seeds)

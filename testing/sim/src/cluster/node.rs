@@ -216,6 +216,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         members.push(Member::voter(id, address.clone()));
         Bootstrap {
             members,
+            is_idle: false,
+            imports: false,
             wait_for_members: BootstrapOptions::default().wait_for_members,
             advertised: self.has_addresses().then(|| address.clone()),
             settings: Settings {

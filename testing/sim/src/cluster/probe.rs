@@ -181,6 +181,14 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
         stager.map_or(Ok(()), |stager| stager.remove_to(kept.durable().0.index))
     }
 
+    fn sync(probe: &mut Self) -> io::Result<()> {
+        M::Kind::sync(&mut probe.machine)
+    }
+
+    fn applied_index(probe: &Self) -> Option<u64> {
+        M::Kind::applied_index(&probe.machine)
+    }
+
     fn stager(probe: &Self) -> Option<Arc<dyn Stager>> {
         Some(Arc::new(probe.stager.clone()?))
     }

@@ -254,8 +254,8 @@ impl<M: RawStateMachine> Replica<M> {
         self.applier.versions().cluster()
     }
 
-    pub(super) fn digest(&self) -> Option<u64> {
-        self.applier.machine().digest()
+    pub(super) fn machine(&self) -> &M {
+        self.applier.machine()
     }
 
     /// Returns a complete snapshot for a member that has lost its state.

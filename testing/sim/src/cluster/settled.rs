@@ -110,6 +110,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that all members have the same state.
     pub(super) fn check_digests(&self) {
+        let states = Vec::from_iter(self.members_running().filter_map(AnyReplica::machine));
+        if self
+            .is_same
+            .is_some_and(|is_same| states.iter().any(|it| !is_same(states[0], it)))
+        {
+            let text = "all members applied the same entries, but their states differ, so the state \
+                        machine is not deterministic or its snapshots are incomplete";
+            self.violate("state machine safety", text.into());
+        }
         let digests: Vec<_> = self
             .members_running()
             .filter_map(AnyReplica::digest)

@@ -12,13 +12,11 @@ use super::coverage_points::coverage;
 use super::disk::SimDisk;
 use super::fault::{Fault, Faults};
 use super::leader_tasks::{LeaderTasks, TaskFactory};
-use super::repeat;
 use super::world::World;
-use super::{Chance, Failed, Passed};
+use super::{Chance, Failed, Passed, repeat};
 use crate::clock::MILLI;
 use crate::random::Random;
-use crate::report::Violation;
-use crate::report::{Report, text_of};
+use crate::report::{Report, Violation, text_of};
 
 /// The options for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,29 +70,43 @@ pub struct Simulation<'a, M> {
     make: Box<dyn Fn(&SimDisk) -> io::Result<M> + 'a>,
     workload: Box<dyn FnMut(&mut Random) -> Vec<u8> + 'a>,
     finder: Option<TaskFactory<M>>,
+    is_same: Option<fn(&M, &M) -> bool>,
 }
 
 impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Creates a simulation. See [`simulate`](crate::simulate) for the arguments.
-    pub fn new(
+    pub fn new<C: Into<M::Command>>(
         make: impl Fn() -> M + 'a,
-        workload: impl FnMut(&mut Chance<'_>) -> Vec<u8> + 'a,
+        workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
     ) -> Self {
         Self::durable(move |_| Ok(make()), workload)
     }
 
     /// Creates a simulation of a durable state machine. See
     /// [`simulate_durable`](crate::simulate_durable) for the arguments.
-    pub fn durable(
+    pub fn durable<C: Into<M::Command>>(
         make: impl Fn(&SimDisk) -> io::Result<M> + 'a,
-        mut workload: impl FnMut(&mut Chance<'_>) -> Vec<u8> + 'a,
+        mut workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
     ) -> Self {
         Self {
             options: Options::default(),
             make: Box::new(make),
-            workload: Box::new(move |random| workload(&mut Chance(random))),
+            workload: Box::new(move |random| {
+                let encoded = (M::COMMAND_ENCODING.encode)(&workload(&mut Chance(random)).into());
+                encoded.expect("command should be encodable").into()
+            }),
+            is_same: None,
             finder: None,
         }
+    }
+
+    /// Compares the replicas' states with `==` at the end of each run.
+    pub fn comparing_states(mut self) -> Self
+    where
+        M: PartialEq,
+    {
+        self.is_same = Some(M::eq);
+        self
     }
 
     /// Adds background tasks, which `find` creates from each leader's state machine. A run fails if
@@ -141,6 +153,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     pub fn run(&mut self, seed: u64) -> Report {
         let mut world = World::new(seed, &self.options, &*self.make, &mut *self.workload);
         world.finder.clone_from(&self.finder);
+        world.is_same = self.is_same;
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
             world.run(self.options.fault_ms * MILLI)

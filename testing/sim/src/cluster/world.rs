@@ -138,6 +138,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) transfers: Vec<Transfer>,
     /// Creates the leaders' background tasks, if there are any.
     pub(super) finder: Option<TaskFactory<M>>,
+    /// Compares two states, if they can be compared.
+    pub(super) is_same: Option<fn(&M, &M) -> bool>,
     /// The membership versions for which a conditional change has succeeded.
     pub(super) changed: BTreeSet<u64>,
     pub(super) last_change: u64,
@@ -239,6 +241,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             network: Network::default(),
             transfers: Vec::new(),
             finder: None,
+            is_same: None,
             changed: BTreeSet::new(),
             last_change: 0,
             endangered_change: 0,

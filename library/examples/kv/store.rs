@@ -1,0 +1,151 @@
+//! A durable state machine on redb.
+
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::path::Path;
+
+use little_raft::Context;
+use little_raft::raw::{self, Durable, Encoding, LibraryState, Position};
+use redb::{
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
+};
+
+/// The application's data, which may predate the cluster.
+const KEYS: TableDefinition<'_, &str, &str> = TableDefinition::new("keys");
+/// The arguments of the last commit: an index, a term and the library's state.
+const RAFT: TableDefinition<'_, (), (u64, u64, &[u8])> = TableDefinition::new("raft");
+
+pub struct Store {
+    /// The changes since the last commit. It is declared first, so that it is dropped first.
+    transaction: Option<WriteTransaction>,
+    database: Database,
+    committed: (Position, LibraryState),
+}
+
+/// A consistent view of the store, which any thread can read while commands are applied.
+pub struct View(ReadTransaction);
+
+impl Store {
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        let database = Database::create(dir.join("store.redb")).map_err(failed)?;
+        let transaction = database.begin_write().map_err(failed)?;
+        drop(transaction.open_table(KEYS).map_err(failed)?);
+        let table = transaction.open_table(RAFT).map_err(failed)?;
+        let committed = table.get(()).map_err(failed)?.map(|stored| {
+            let (index, term, library) = stored.value();
+            (
+                Position::new(index, term),
+                LibraryState(library.to_vec().into()),
+            )
+        });
+        drop(table);
+        transaction.commit().map_err(failed)?;
+        Ok(Self {
+            transaction: None,
+            database,
+            committed: committed.unwrap_or_default(),
+        })
+    }
+
+    pub fn view(&self) -> io::Result<View> {
+        self.database.begin_read().map(View).map_err(failed)
+    }
+
+    /// Writes a key without replication, as the service did before it used Raft.
+    pub fn put_locally(&mut self, key: &str, value: &str) -> io::Result<()> {
+        self.put(key, value)?;
+        self.take_transaction()?.commit().map_err(failed)
+    }
+
+    fn put(&mut self, key: &str, value: &str) -> io::Result<()> {
+        let transaction = self.take_transaction()?;
+        let table = self.transaction.insert(transaction).open_table(KEYS);
+        table
+            .map_err(failed)?
+            .insert(key, value)
+            .map(drop)
+            .map_err(failed)
+    }
+
+    fn take_transaction(&mut self) -> io::Result<WriteTransaction> {
+        let begin = || self.database.begin_write().map_err(failed);
+        self.transaction.take().map_or_else(begin, Ok)
+    }
+}
+
+impl View {
+    pub fn get(&self, key: &str) -> io::Result<Option<String>> {
+        let table = self.0.open_table(KEYS).map_err(failed)?;
+        Ok(table.get(key).map_err(failed)?.map(|it| it.value().into()))
+    }
+}
+
+impl raw::RawStateMachine for Store {
+    type Kind = Durable;
+    type Command = (String, String);
+    type Response = ();
+    type Snapshot = View;
+
+    const COMMAND_ENCODING: Encoding<Self::Command> = Encoding::MESSAGE_PACK;
+
+    fn apply(&mut self, (key, value): Self::Command, _: &Context) -> io::Result<()> {
+        self.put(&key, &value)
+    }
+
+    fn snapshot(&self) -> io::Result<View> {
+        self.view()
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let transaction = self.take_transaction()?;
+        transaction.delete_table(KEYS).map_err(failed)?;
+        drop(transaction.open_table(KEYS).map_err(failed)?);
+        self.transaction = Some(transaction);
+        for line in BufReader::new(snapshot).lines() {
+            let (key, value): (String, String) = serde_json::from_str(&line?)?;
+            self.put(&key, &value)?;
+        }
+        Ok(())
+    }
+}
+
+impl raw::DurableStateMachine for Store {
+    fn commit(&mut self, id: Position, library: &LibraryState) -> io::Result<()> {
+        let transaction = self.take_transaction()?;
+        let mut table = transaction.open_table(RAFT).map_err(failed)?;
+        table
+            .insert((), (id.index, id.term, &*library.0))
+            .map_err(failed)?;
+        drop(table);
+        transaction.commit().map_err(failed)?;
+        self.committed = (id, library.clone());
+        Ok(())
+    }
+
+    fn durable(&self) -> (Position, LibraryState) {
+        self.committed.clone()
+    }
+}
+
+impl raw::Snapshot for View {
+    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        let (table, mut out) = (
+            self.0.open_table(KEYS).map_err(failed)?,
+            BufWriter::new(out),
+        );
+        for pair in table.iter().map_err(failed)? {
+            let (key, value) = pair.map_err(failed)?;
+            serde_json::to_writer(&mut out, &(key.value(), value.value()))?;
+            writeln!(out)?;
+        }
+        out.flush()
+    }
+}
+
+/// Corruption starts a repair. After any other error, redb must be reopened, so a retry is useless.
+fn failed(error: impl Into<redb::Error>) -> io::Error {
+    match error.into() {
+        redb::Error::Corrupted(text) => io::Error::new(ErrorKind::InvalidData, text),
+        redb::Error::Io(error) if error.kind() == ErrorKind::InvalidData => error,
+        error => raw::fatal(error.to_string()),
+    }
+}
