@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use little_raft::cluster::{Codec, MemoryCluster};
 use little_raft::error::StorageError;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::{
     Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotMeta,
     SnapshotSink, SnapshotStream, Space, Storage, Write,
@@ -138,12 +138,12 @@ impl Storage for RedbStorage {
 }
 
 impl RedbStorage {
-    /// Reads entries from `first` to `last`, up to a total size of `bytes_max`.
+    /// Reads entries from `first` to `last`, up to a total size of `max_bytes`.
     fn read_entries(
         &self,
         first: u64,
         last: u64,
-        bytes_max: usize,
+        max_bytes: usize,
     ) -> Result<Vec<Entry>, StorageError> {
         let transaction = self.0.begin_read().map_err(failed)?;
         let log = transaction.open_table(LOG).map_err(failed)?;
@@ -151,7 +151,7 @@ impl RedbStorage {
         for entry in log.range(first..=last).map_err(failed)? {
             let encoded = entry.map_err(failed)?.1.value();
             bytes += encoded.len();
-            if bytes > bytes_max && !entries.is_empty() {
+            if bytes > max_bytes && !entries.is_empty() {
                 break;
             }
             let entry = Entry::from_bytes(encoded.into());
@@ -162,13 +162,13 @@ impl RedbStorage {
 }
 
 impl LogReader for RedbStorage {
-    fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         if first <= self.base()?.position.index {
             return Err(StorageError::Compacted(
                 "the entries have been compacted".into(),
             ));
         }
-        let entries = self.read_entries(first, last, bytes_max)?;
+        let entries = self.read_entries(first, last, max_bytes)?;
         if entries.is_empty() {
             Err(StorageError::fatal(format!("entry {first} is missing")))
         } else {
@@ -182,7 +182,7 @@ impl SnapshotFiles for RedbStorage {
         Ok(Box::new(Sink(self.clone(), base.clone(), Vec::new())))
     }
 
-    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+    fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError> {
         let transaction = self.0.begin_read().map_err(failed)?;
         let table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
         let found = table.get(position.index).map_err(failed)?;
@@ -191,7 +191,7 @@ impl SnapshotFiles for RedbStorage {
         Ok(Box::new(Cursor::new(data)))
     }
 
-    fn remove_to(&self, index: u64) -> Result<(), StorageError> {
+    fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
         let transaction = self.0.begin_write().map_err(failed)?;
         {
             let mut table = transaction.open_table(SNAPSHOTS).map_err(failed)?;

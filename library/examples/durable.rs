@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use little_raft::error::StartError;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use little_raft::{Context, Replica};
 use little_raft_tools::restore::{Restoration, restore_cluster};
@@ -15,7 +15,7 @@ use little_raft_tools::restore::{Restoration, restore_cluster};
 struct Counter {
     total: u64,
     /// The arguments of the last commit.
-    stored: (Position, LibraryState),
+    stored: (LogId, LibraryState),
     dir: PathBuf,
     applied_since_start: u64,
 }
@@ -43,7 +43,7 @@ impl Counter {
 }
 
 /// Parses the file that `commit` writes.
-fn parse(file: &[u8]) -> Option<(u64, (Position, LibraryState))> {
+fn parse(file: &[u8]) -> Option<(u64, (LogId, LibraryState))> {
     let (data, checksum) = file.split_last_chunk()?;
     if crc32c::crc32c(data) != u32::from_le_bytes(*checksum) {
         return None;
@@ -51,7 +51,7 @@ fn parse(file: &[u8]) -> Option<(u64, (Position, LibraryState))> {
     let (total, data) = data.split_first_chunk()?;
     let (index, data) = data.split_first_chunk()?;
     let (term, library) = data.split_first_chunk()?;
-    let position = Position::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term));
+    let position = LogId::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term));
     let library = LibraryState(library.to_vec().into());
     Some((u64::from_le_bytes(*total), (position, library)))
 }
@@ -93,7 +93,7 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 }
 
 impl DurableStateMachine for Counter {
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.total, position.index, position.term].map(u64::to_le_bytes);
         let mut data = [numbers.as_flattened(), &library.0].concat();
         data.extend(crc32c::crc32c(&data).to_le_bytes());
@@ -109,7 +109,7 @@ impl DurableStateMachine for Counter {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.stored.clone()
     }
 }

@@ -28,7 +28,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     first.propose(1).wait()?;
 
     let change = MemberChange::new().replace(1, 4, "127.0.0.1:7114");
-    second.change_members(change.once_committed()).wait()?;
+    second
+        .change_members(change.no_wait_for_promotion())
+        .wait()?;
 
     let fourth = Replica::builder(4)
         .join(["127.0.0.1:7112", "127.0.0.1:7113"])

@@ -36,17 +36,17 @@ fn pipeline(replica: &Replica<Counter>) -> Result<(), ProposeError> {
 /// Proposes the same command on two replicas, as a caller would after an unknown outcome.
 fn retry(replicas: &[Replica<Counter>]) -> Result<(), ProposeError> {
     let mut session = replicas[0].register_session().wait()?;
-    let once = session.once();
-    let options = ProposeOptions::new().once(once);
+    let request_id = session.next_request_id();
+    let options = ProposeOptions::new().request_id(request_id);
     let first = replicas[0].propose_with(10, options).wait()?;
     let retried = replicas[1].propose_with(10, options).wait()?;
     assert_eq!(first.response, retried.response);
-    session.settle(once);
+    session.acknowledge(request_id);
     Ok(())
 }
 
 fn read(replicas: &[Replica<Counter>]) -> Result<(), Box<dyn Error>> {
-    let options = ProposeOptions::new().within(Duration::from_secs(30));
+    let options = ProposeOptions::new().timeout(Duration::from_secs(30));
     let committed = replicas[0].propose_with(100, options).wait()?;
 
     let total = replicas[1].read(|counter| counter.0).wait()?;

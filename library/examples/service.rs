@@ -68,11 +68,11 @@ impl StateMachine for Registry {
         }
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         self.services.values().map(|service| service.expires).min()
     }
 
-    fn wake(&mut self, context: &Context) {
+    fn on_timer(&mut self, context: &Context) {
         self.services
             .retain(|_, service| service.expires > context.time);
     }

@@ -20,18 +20,18 @@ pub const HTTP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Serves requests until the connection is closed or `disconnected` completes. During a shutdown,
 /// the connection is closed after the current request.
 ///
-/// `header_bytes_max` limits the size of the request headers. The last read from the socket may
+/// `max_header_bytes` limits the size of the request headers. The last read from the socket may
 /// exceed it slightly.
 pub async fn serve_http(
     stream: impl Io,
     disconnected: impl Future<Output = ()>,
     router: Router,
-    header_bytes_max: usize,
+    max_header_bytes: usize,
 ) {
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HTTP_TIMEOUT)
-        .max_buf_size(header_bytes_max)
+        .max_buf_size(max_header_bytes)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
         .with_upgrades();
     let served = async {

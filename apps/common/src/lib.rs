@@ -56,7 +56,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the options for all proposals, which time out after [`REQUEST_TIMEOUT`].
 pub fn propose_options() -> ProposeOptions {
-    ProposeOptions::new().within(REQUEST_TIMEOUT)
+    ProposeOptions::new().timeout(REQUEST_TIMEOUT)
 }
 
 /// Converts a time to nanoseconds since the Unix epoch, saturating at both ends of the range.

@@ -64,7 +64,7 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         let repair = status
             .repair
             .as_ref()
-            .filter(|repair| repair.ended.is_none());
+            .filter(|repair| repair.finished_at.is_none());
         match &repair {
             Some(repair) if !was_repairing => {
                 crate::log!("replica {id} is repairing: {}", repair.cause);

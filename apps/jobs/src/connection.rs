@@ -101,7 +101,7 @@ impl Connection {
             return Ok(None);
         };
         arrived?;
-        request::read(&mut self.input, self.service.job_bytes_max).await
+        request::read(&mut self.input, self.service.max_job_bytes).await
     }
 
     async fn answer_and_record(&mut self, request: Request) -> EncodedResponse {

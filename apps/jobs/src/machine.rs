@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use apps_common::{DiskSpace, Recoverable, Restorable, unix_nanos};
 use bytes::Bytes;
-use little_raft::raw::{LeaderQuery, Position};
+use little_raft::raw::{LeaderQuery, LogId};
 use little_raft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -132,12 +132,12 @@ impl StateMachine for Machine {
         answer
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         let deadline = self.jobs.next_deadline()?;
         Some(SystemTime::UNIX_EPOCH + Duration::from_nanos(deadline))
     }
 
-    fn wake(&mut self, context: &Context) {
+    fn on_timer(&mut self, context: &Context) {
         self.jobs.advance(unix_nanos(context.time));
         self.publish();
     }
@@ -153,8 +153,8 @@ impl StateMachine for Machine {
         self.publish();
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
-        self.local.disk.answer(query)
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.handle_query(query)
     }
 
     fn digest(&self) -> Option<u64> {
@@ -173,7 +173,7 @@ impl Restorable for Machine {
 }
 
 impl Recoverable for Machine {
-    fn durable_position(_: &Path, _: u64) -> io::Result<Option<Position>> {
+    fn durable_position(_: &Path, _: u64) -> io::Result<Option<LogId>> {
         Ok(None)
     }
 }

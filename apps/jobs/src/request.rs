@@ -88,7 +88,7 @@ impl Malformed {
 /// Returns an error if the connection fails, or the client sends HTTP or TLS.
 pub async fn read(
     input: &mut (impl AsyncBufRead + Unpin),
-    job_bytes_max: usize,
+    max_job_bytes: usize,
 ) -> io::Result<Option<Result<Request, Malformed>>> {
     let mut line = Vec::new();
     (&mut *input)
@@ -115,7 +115,7 @@ pub async fn read(
         let (Some(order), Some(bytes)) = (order, number(bytes)) else {
             return Ok(Some(Err(Malformed::BadFormat)));
         };
-        let body = read_body(input, bytes, job_bytes_max).await?;
+        let body = read_body(input, bytes, max_job_bytes).await?;
         return Ok(Some(body.map(|body| Request::Put(order, body))));
     }
     Ok(Some(parse(&words)))
@@ -141,10 +141,10 @@ async fn skip_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<bool> 
 async fn read_body(
     input: &mut (impl AsyncBufRead + Unpin),
     bytes: u32,
-    bytes_max: usize,
+    max_bytes: usize,
 ) -> io::Result<Result<Bytes, Malformed>> {
     let bytes = u64::from(bytes);
-    if bytes > bytes_max as u64 {
+    if bytes > max_bytes as u64 {
         tokio::io::copy(&mut input.take(bytes + 2), &mut tokio::io::sink()).await?;
         return Ok(Err(Malformed::JobTooBig));
     }

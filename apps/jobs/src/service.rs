@@ -40,7 +40,7 @@ pub struct Service {
     /// The request counts by command.
     pub requests: Mutex<BTreeMap<&'static str, u64>>,
     /// The maximum job size in bytes.
-    pub job_bytes_max: usize,
+    pub max_job_bytes: usize,
     /// The start time of this process.
     pub started_at: Instant,
 }
@@ -76,7 +76,7 @@ impl Service {
     /// Returns an error if the replica cannot start.
     pub fn start(
         options: &ReplicaOptions,
-        job_bytes_max: usize,
+        max_job_bytes: usize,
     ) -> Result<Arc<Self>, Box<dyn Error>> {
         let local = LocalState {
             disk: DiskSpace::monitor(&options.data_dir)?,
@@ -102,7 +102,7 @@ impl Service {
             line: WaitQueue::default(),
             clients: Clients::new(first),
             requests: Mutex::default(),
-            job_bytes_max,
+            max_job_bytes,
             started_at: Instant::now(),
         });
         tokio::spawn(WaitQueue::serve(Arc::clone(&service)));

@@ -242,7 +242,7 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
     }
     page.add("job-timeouts", timeouts);
     page.add("total-jobs", total);
-    page.add("max-job-size", service.job_bytes_max);
+    page.add("max-job-size", service.max_job_bytes);
     page.add("current-tubes", tubes);
     let (connections, producers, workers) = {
         let clients = service.clients.all();

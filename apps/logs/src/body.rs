@@ -25,16 +25,16 @@ pub const BODY_BYTES_MAX: usize = 8 << 20;
 pub async fn read(
     headers: &mut HeaderMap,
     body: Body,
-    bytes_max: usize,
+    max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
-    let body = receive(body, bytes_max, permit).await?;
+    let body = receive(body, max_bytes, permit).await?;
     let mut rest = &body[..];
     let plain = match header_value(headers, CONTENT_ENCODING)? {
         // A gzip body may consist of several gzip members, and the `tower-http` decompression layer
         // would drop all members but the first.
-        "gzip" => inflate(MultiGzDecoder::new(&mut rest), bytes_max, permit)?,
-        "deflate" => inflate(ZlibDecoder::new(&mut rest), bytes_max, permit)?,
+        "gzip" => inflate(MultiGzDecoder::new(&mut rest), max_bytes, permit)?,
+        "deflate" => inflate(ZlibDecoder::new(&mut rest), max_bytes, permit)?,
         _ => return Ok(body),
     };
     if !rest.is_empty() {
@@ -46,14 +46,14 @@ pub async fn read(
 
 fn inflate(
     mut decoder: impl Read,
-    bytes_max: usize,
+    max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
     let (mut part, mut bytes) = ([0; 16 << 10], Vec::new());
     loop {
         match decoder.read(&mut part).map_err(HttpError::bad)? {
             0 => return Ok(bytes),
-            count => append(&mut bytes, &part[..count], bytes_max, permit)?,
+            count => append(&mut bytes, &part[..count], max_bytes, permit)?,
         }
     }
 }
@@ -61,11 +61,11 @@ fn inflate(
 fn append(
     bytes: &mut Vec<u8>,
     part: &[u8],
-    bytes_max: usize,
+    max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<(), HttpError> {
-    if bytes.len() + part.len() > bytes_max {
-        return Err(too_large(bytes_max));
+    if bytes.len() + part.len() > max_bytes {
+        return Err(too_large(max_bytes));
     }
     permit.grow(part.len()).map_err(HttpError::unavailable)?;
     bytes.extend_from_slice(part);
@@ -74,7 +74,7 @@ fn append(
 
 async fn receive(
     body: Body,
-    bytes_max: usize,
+    max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
     let read = async {
@@ -83,7 +83,7 @@ async fn receive(
             append(
                 &mut bytes,
                 &part.map_err(HttpError::bad)?,
-                bytes_max,
+                max_bytes,
                 permit,
             )?;
         }
@@ -121,6 +121,6 @@ pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, HttpE
     value.unwrap_or(Ok("")).map_err(HttpError::bad)
 }
 
-fn too_large(bytes_max: usize) -> HttpError {
-    HttpError::too_large(format!("request body too large (limit: {bytes_max} bytes)"))
+fn too_large(max_bytes: usize) -> HttpError {
+    HttpError::too_large(format!("request body too large (limit: {max_bytes} bytes)"))
 }

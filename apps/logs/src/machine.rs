@@ -7,7 +7,7 @@ use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Snapshot,
 };
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ pub struct Machine {
     /// Whether a command has removed lines without adding any. The disk space of removed lines is
     /// freed only when the state is saved.
     has_shrunk: bool,
-    saved: (Position, LibraryState),
+    saved: (LogId, LibraryState),
     /// The files of the previous state. They are kept after a snapshot is restored, until the
     /// restored state has been saved.
     replaced: Option<Vec<Arc<ChunkFile>>>,
@@ -94,7 +94,7 @@ impl Machine {
         let saved = state.as_ref().map(|state| {
             let (index, term) = state.position;
             let library = LibraryState(state.library.clone().into());
-            (Position::new(index, term), library)
+            (LogId::new(index, term), library)
         });
         Self {
             logs: state.map(|state| state.logs).unwrap_or_default(),
@@ -176,8 +176,8 @@ impl RawStateMachine for Machine {
         Ok(())
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
-        self.local.disk.answer(query)
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.handle_query(query)
     }
 
     fn digest(&self) -> Option<u64> {
@@ -186,7 +186,7 @@ impl RawStateMachine for Machine {
 }
 
 impl DurableStateMachine for Machine {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         if self.logs.has_new_chunk() {
             let Self { logs, files, .. } = self;
             logs.set_contents(|number, chunk| {
@@ -213,7 +213,7 @@ impl DurableStateMachine for Machine {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.saved.clone()
     }
 }

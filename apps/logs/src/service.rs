@@ -12,7 +12,7 @@ use apps_common::{
 };
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError};
-use little_raft::raw::{DurableStateMachine, Position};
+use little_raft::raw::{DurableStateMachine, LogId};
 use little_raft::status::Status;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
@@ -66,8 +66,8 @@ impl Restorable for Machine {
 }
 
 impl Recoverable for Machine {
-    fn durable_position(dir: &Path, _: u64) -> io::Result<Option<Position>> {
-        Ok(Some(Self::create(dir)?.durable().0))
+    fn durable_position(dir: &Path, _: u64) -> io::Result<Option<LogId>> {
+        Ok(Some(Self::create(dir)?.last_persisted().0))
     }
 }
 

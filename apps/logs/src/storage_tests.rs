@@ -9,7 +9,7 @@ use std::{fs, io};
 use apps_common::Restorable;
 use little_raft::Context;
 use little_raft::raw::{
-    Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot,
+    Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot,
 };
 use little_raft_sim::SimDisk;
 use little_raft_wal::Disk;
@@ -60,7 +60,7 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
 fn commit(machine: &mut Machine, index: u64) {
     let index = index * SAVE_EVERY;
     let library = LibraryState(Bytes::from_static(b"library"));
-    let committed = machine.commit(Position::new(index, 1), &library);
+    let committed = machine.commit(LogId::new(index, 1), &library);
     committed.expect("commit should succeed");
 }
 
@@ -88,14 +88,14 @@ fn restart_resumes_from_the_saved_state() {
     // These lines are not saved. The first push creates a chunk, and the second push does not.
     for (index, bytes) in [(2, 10_000), (3, 1 << 30)] {
         push(&mut machine, index, bytes);
-        let committed = machine.commit(Position::new(SAVE_EVERY + 1, 1), &LibraryState::default());
+        let committed = machine.commit(LogId::new(SAVE_EVERY + 1, 1), &LibraryState::default());
         committed.expect("commit should succeed");
     }
     assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (6, 2));
     drop(machine);
 
     let mut machine = open(&disk);
-    let (position, library) = machine.durable();
+    let (position, library) = machine.last_persisted();
     assert_eq!(
         (position.index, &library.0[..]),
         (SAVE_EVERY, &b"library"[..])

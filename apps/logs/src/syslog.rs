@@ -52,8 +52,8 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
     }
 }
 
-fn cut(text: &str, bytes_max: usize) -> String {
-    text[..text.floor_char_boundary(bytes_max)].to_owned()
+fn cut(text: &str, max_bytes: usize) -> String {
+    text[..text.floor_char_boundary(max_bytes)].to_owned()
 }
 
 #[cfg(test)]

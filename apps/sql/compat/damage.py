@@ -86,8 +86,8 @@ def says_so_until_a_copy_is_back(group):
         flip_bits(group.files(replica, "databases/ada.*"))
         group.start(replica)
     leader = group.leader()
-    until(lambda: "DATABASE_DAMAGED" in own_text(leader, "ada"))
-    assert Connection(PORT + leader).metric("sql_database_damaged") == 1
+    until(lambda: "DATABASE_CORRUPT" in own_text(leader, "ada"))
+    assert Connection(PORT + leader).metric("sql_database_corrupt") == 1
     Connection(PORT + leader).execute("bob", "INSERT INTO events VALUES (0)")
     group.start(3)
     until(lambda: all(own_text(replica, "ada") == TEXT for replica in MEMBERS))

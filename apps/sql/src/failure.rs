@@ -167,7 +167,7 @@ impl From<PagesError> for Failure {
                     "database is corrupt on this replica ({finding}) and is being fetched from \
                      another replica; the request was not executed and can be retried"
                 );
-                Self::new("DATABASE_DAMAGED", text)
+                Self::new("DATABASE_CORRUPT", text)
             }
         }
     }

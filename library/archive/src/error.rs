@@ -52,7 +52,7 @@ pub enum ArchiveError {
     Unconditional(String),
     /// The key is missing or wrong, or a key was given for an unencrypted archive.
     #[error("{0}")]
-    OtherKey(&'static str),
+    KeyMismatch(&'static str),
     /// An object is missing or corrupt.
     #[error("archive object {object} {what}")]
     Corrupt {
@@ -181,7 +181,7 @@ pub enum ArchiveError {
         "timeline {0} was created for different members or a different cluster token; use the \
          same values for every member"
     )]
-    OtherMembers(TimelineId),
+    MembersMismatch(TimelineId),
     /// Another member of this cluster has already been restored.
     #[error(
         "another member has already been restored to '{time}' and created timeline {0}; restore \

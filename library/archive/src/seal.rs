@@ -104,12 +104,12 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
     let unpacked = match (rest.split_first_chunk(), key) {
         (Some((PLAIN, packed)), None) => unpack(packed),
         (Some((ENCRYPTED, sealed)), Some(key)) => {
-            unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::OtherKey(WRONG_KEY))?)
+            unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::KeyMismatch(WRONG_KEY))?)
         }
-        (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::OtherKey(NEEDS_KEY)),
+        (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::KeyMismatch(NEEDS_KEY)),
         // Reject unencrypted objects if a key is set. Otherwise, anyone with write access to the
         // store could forge objects.
-        (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::OtherKey(HAS_NO_KEY)),
+        (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::KeyMismatch(HAS_NO_KEY)),
         _ => return Err(ArchiveError::unreadable(name, "unknown format")),
     };
     unpacked.map_err(|error| ArchiveError::unreadable(name, error))

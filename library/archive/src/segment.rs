@@ -1,7 +1,7 @@
 //! Segments. The log of a timeline is a chain of segments, each with about half a second of
 //! entries. A merged segment has the entries of several segments, and the end of the last one.
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 
@@ -28,7 +28,7 @@ pub(crate) struct ChainEnd {
     pub until: u64,
     /// The position and time of the last entry. A writer compares these values with its own log to
     /// determine whether this timeline belongs to its cluster.
-    pub last: (Position, u64),
+    pub last: (LogId, u64),
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.
     pub directories: Vec<u64>,

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes};
-use little_raft::raw::{ExportedSnapshot, Position, Snapshot};
+use little_raft::raw::{ExportedSnapshot, LogId, Snapshot};
 use little_raft_core::codec_struct;
 
 use crate::bucket::Bucket;
@@ -16,7 +16,7 @@ const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Manifest {
     /// The last entry that the snapshot covers.
-    pub position: Position,
+    pub position: LogId,
     /// The first segment to replay.
     pub first: SegmentName,
     /// The time at which the upload started. The directory that contains the parts is named after

@@ -18,7 +18,7 @@ impl Common {
         }
         let apply = self
             .log
-            .batch_to_apply(first, last, self.config.apply_bytes_max);
+            .batch_to_apply(first, last, self.config.max_apply_bytes);
         self.applying.extend(apply.last());
         self.out.apply = apply;
     }

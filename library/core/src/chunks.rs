@@ -83,10 +83,10 @@ impl Chunks {
         }
     }
 
-    /// Evicts the oldest chunks until the total size is at most `bytes_max`. Chunks with entries
+    /// Evicts the oldest chunks until the total size is at most `max_bytes`. Chunks with entries
     /// after `last` are never evicted.
-    pub fn shrink(&mut self, bytes_max: usize, last: u64) {
-        while self.bytes > bytes_max {
+    pub fn shrink(&mut self, max_bytes: usize, last: u64) {
+        while self.bytes > max_bytes {
             let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
                 return;
             };
@@ -104,28 +104,28 @@ impl Chunks {
         entries.skip_while(move |entry| entry.position.index < first)
     }
 
-    /// Returns the entries from `first` to `last`, up to `bytes_max` bytes. The first entry is
+    /// Returns the entries from `first` to `last`, up to `max_bytes` bytes. The first entry is
     /// returned even if it exceeds the limit.
-    pub fn get(&mut self, first: u64, last: u64, bytes_max: usize) -> Arc<[Entry]> {
+    pub fn get(&mut self, first: u64, last: u64, max_bytes: usize) -> Arc<[Entry]> {
         self.close();
         if let Some(chunk) = self.chunks.get(self.find(first)) {
-            if (chunk.begin, chunk.end()) == (first, last) && chunk.bytes <= bytes_max {
+            if (chunk.begin, chunk.end()) == (first, last) && chunk.bytes <= max_bytes {
                 return chunk.entries.clone();
             }
         }
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
             bytes += entry.bytes();
-            entry.position.index <= last && (bytes <= bytes_max || entry.position.index == first)
+            entry.position.index <= last && (bytes <= max_bytes || entry.position.index == first)
         };
         self.from(first).take_while(fits).cloned().collect()
     }
 
     /// Returns the same entries as [`get`](Self::get), in one or more slices. Chunks that are
     /// returned in full are shared, and only the remaining entries are copied.
-    pub fn share(&mut self, first: u64, last: u64, bytes_max: usize) -> Vec<Arc<[Entry]>> {
+    pub fn share(&mut self, first: u64, last: u64, max_bytes: usize) -> Vec<Arc<[Entry]>> {
         self.close();
-        let (mut next, mut bytes_left) = (first, bytes_max);
+        let (mut next, mut bytes_left) = (first, max_bytes);
         let mut shared = Vec::new();
         for chunk in self.chunks.range(self.find(first)..) {
             if chunk.begin != next || chunk.end() > last || chunk.bytes > bytes_left {

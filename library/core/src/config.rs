@@ -44,20 +44,20 @@ pub struct Config {
     pub seed: u64,
     /// The maximum total size of the entries in one message, in bytes. A single larger entry is
     /// still sent.
-    pub message_bytes_max: usize,
+    pub max_message_bytes: usize,
     /// The maximum total size of the entries in flight to one follower, in bytes. One message is
     /// always allowed.
-    pub in_flight_bytes_max: usize,
+    pub max_in_flight_bytes: usize,
     /// The maximum number of messages with entries in flight to one follower. A low limit causes
     /// new proposals to be batched into the next message. The limit grows with the round-trip time.
-    pub in_flight_messages_max: usize,
+    pub max_in_flight_messages: usize,
     /// The maximum total size of uncommitted entries, in bytes. At this limit, the leader rejects
     /// proposals.
-    pub uncommitted_bytes_max: usize,
+    pub max_uncommitted_bytes: usize,
     /// The size of the in-memory cache of recent entries, in bytes.
-    pub cache_bytes_max: usize,
+    pub max_cache_bytes: usize,
     /// The maximum size of a batch of entries passed to the state machine, in bytes.
-    pub apply_bytes_max: usize,
+    pub max_apply_bytes: usize,
 }
 
 impl Config {
@@ -79,12 +79,12 @@ impl Config {
             bootstrap_wait: Duration::from_secs(if has_peers { 10 } else { 0 }),
             requests_readmission: true,
             seed: identity.directory_id,
-            message_bytes_max: 256 << 10,
-            in_flight_bytes_max: 16 << 20,
-            in_flight_messages_max: 8,
-            uncommitted_bytes_max: 64 << 20,
-            cache_bytes_max: 32 << 20,
-            apply_bytes_max: 4 << 20,
+            max_message_bytes: 256 << 10,
+            max_in_flight_bytes: 16 << 20,
+            max_in_flight_messages: 8,
+            max_uncommitted_bytes: 64 << 20,
+            max_cache_bytes: 32 << 20,
+            max_apply_bytes: 4 << 20,
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, Position, RaftEvent, ReplicaId, Vote, VoteRejection, codec_struct};
+use crate::{Campaign, LogId, RaftEvent, ReplicaId, Vote, VoteRejection, codec_struct};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -53,7 +53,10 @@ impl Raft {
             self.become_follower(self.common.term, None);
         }
         if self.common.may_campaign() {
-            self.common.out.events.push(RaftEvent::Campaigns(reason));
+            self.common
+                .out
+                .events
+                .push(RaftEvent::ElectionStarted(reason));
             self.become_pre_candidate();
         }
     }
@@ -276,7 +279,7 @@ impl Raft {
     pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
         let common = &self.common;
         if common.leader == Some(from) && common.is_eligible_to_lead() && common.may_campaign() {
-            let transfer = RaftEvent::Campaigns(Campaign::Transfer(from));
+            let transfer = RaftEvent::ElectionStarted(Campaign::Transfer(from));
             self.common.out.events.push(transfer);
             self.become_candidate(VoteKind::Transfer);
         }
@@ -317,13 +320,13 @@ impl Common {
     /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
     /// (Raft §5.4.1). If this replica acknowledged entries and later lost them, the comparison
     /// treats those entries as still being in its log.
-    fn is_up_to_date(&self, last: Position) -> bool {
+    fn is_up_to_date(&self, last: LogId) -> bool {
         last >= self.log.last() && Some(last) >= self.lost_up_to
     }
     // ANCHOR_END: is_up_to_date
 
     /// Returns a rejection if the candidate's log, which ends at `last`, is not up-to-date.
-    fn check_up_to_date(&self, last: Position) -> Option<VoteRejection> {
+    fn check_up_to_date(&self, last: LogId) -> Option<VoteRejection> {
         (!self.is_up_to_date(last)).then_some(VoteRejection::StaleLog(last))
     }
 

@@ -8,7 +8,7 @@ use core::iter;
 use crate::config::nanos;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::raft::Common;
-use crate::{Entry, EntryKind, Position, ReplicaId, codec_struct};
+use crate::{Entry, EntryKind, LogId, ReplicaId, codec_struct};
 
 /// A follower's replication state for the current term. A pre-candidate keeps this state, because
 /// its term has not changed.
@@ -52,7 +52,7 @@ impl Common {
         &mut self,
         from: ReplicaId,
         append: AppendEntries,
-    ) -> Result<(), Position> {
+    ) -> Result<(), LogId> {
         if !is_well_formed(append.prev, &append.entries, self.term) {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl Common {
             Body::Heartbeat(_) => 0,
             _ => return,
         };
-        let hint = Position::default();
+        let hint = LogId::default();
         let outcome = AppendOutcome::Rejected { prev, hint };
         self.send(from, self.reply(Stamp::default(), 0, outcome));
     }
@@ -236,7 +236,7 @@ impl Common {
 /// Returns whether a correct leader of `term` could have sent these entries: they directly follow
 /// `prev`, their terms neither decrease nor exceed `term`, and all membership entries can be
 /// decoded.
-pub(crate) fn is_well_formed(prev: Position, entries: &[Entry], term: u64) -> bool {
+pub(crate) fn is_well_formed(prev: LogId, entries: &[Entry], term: u64) -> bool {
     let mut before = prev;
     entries.iter().all(|entry| {
         let position = entry.position;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::{
-    Codec, Entry, EntryKind, HardState, LeaderQuery, Member, Message, Position, ReplicaId, Role,
+    Codec, Entry, EntryKind, HardState, LeaderQuery, LogId, Member, Message, ReplicaId, Role,
     SnapshotMeta, Timing,
 };
 
@@ -55,7 +55,7 @@ pub enum Input {
     /// query failed.
     Answer(LeaderQuery, Option<Bytes>),
     /// The [`Write`](crate::Write) with this number and all writes before it are durable.
-    Flushed(u64),
+    Synced(u64),
     /// The state machine has applied all entries up to this index.
     Applied(u64),
     /// The result of a [`Fetch`](crate::Fetch) for the given replica: consecutive entries starting
@@ -150,7 +150,7 @@ pub enum Change {
     SetTiming(Timing),
     /// Demotes a member that has lost its data to a learner until it has caught up. The position is
     /// that of the last entry remaining in the member's log.
-    Readmit(ReplicaId, Position),
+    Readmit(ReplicaId, LogId),
 }
 
 /// The state that a replica loads from storage at startup.
@@ -161,7 +161,7 @@ pub struct Restored {
     /// The metadata of the snapshot that precedes the log.
     pub base: SnapshotMeta,
     /// The first position of each term after the snapshot, in order.
-    pub terms: Vec<Position>,
+    pub terms: Vec<LogId>,
     /// The last index of the log, or the snapshot index if the log is empty.
     pub last: u64,
     /// The membership entries after the snapshot, in order.

@@ -10,7 +10,7 @@ use crate::estimator::Estimator;
 use crate::message::{Body, Message, VoteKind};
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
-use crate::{Config, InstanceId, Membership, Now, Outputs, Position, ReplicaId, Role, State};
+use crate::{Config, InstanceId, LogId, Membership, Now, Outputs, ReplicaId, Role, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -161,12 +161,12 @@ impl Raft {
     }
 
     /// Returns the position of the last log entry.
-    pub fn last(&self) -> Position {
+    pub fn last(&self) -> LogId {
         self.common.log.last()
     }
 
     /// Returns the position of the last entry included in the snapshot. The log starts after it.
-    pub fn base(&self) -> Position {
+    pub fn base(&self) -> LogId {
         self.common.log.base()
     }
 

@@ -13,7 +13,7 @@ use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::voter_change::Probe;
-use crate::{Entry, EntryKind, Position, Proposal, ReplicaId, StepDown, codec_struct};
+use crate::{Entry, EntryKind, LogId, Proposal, ReplicaId, StepDown, codec_struct};
 
 /// Volatile state on leaders (Raft Figure 2).
 #[derive(Clone, Debug, Default, Hash)]
@@ -96,7 +96,7 @@ impl Leader {
     /// Appends an entry to the leader's log. It is replicated when the outputs are taken.
     pub(crate) fn append(&mut self, common: &mut Common, number: u64, proposal: Proposal) {
         let entry = Entry {
-            position: Position::new(common.log.last().index + 1, common.term),
+            position: LogId::new(common.log.last().index + 1, common.term),
             proposal: number,
             kind: proposal.kind,
             time: common.log.time.max(common.now.wall),

@@ -5,16 +5,16 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, Chunks, Entry, Membership, Position, Restored, SnapshotMeta, codec_struct};
+use crate::{Apply, Chunks, Entry, LogId, Membership, Restored, SnapshotMeta, codec_struct};
 
 /// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
     /// The snapshot position, followed by the first position of each later term. Invariant: never
     /// empty.
-    terms: Vec<Position>,
+    terms: Vec<LogId>,
     /// The first positions of the most recent terms in the snapshot, as in [`SnapshotMeta`].
-    terms_before: Vec<Position>,
+    terms_before: Vec<LogId>,
     /// The snapshot's membership, followed by the memberships in the log, each with its log index.
     /// Invariant: never empty.
     memberships: Vec<(u64, Membership)>,
@@ -49,7 +49,7 @@ codec_struct! {
 /// Returns the term of the entry at `index`, if it lies between the snapshot position `base` and
 /// the index `last`, inclusive. `terms` lists the first position of each term after the snapshot,
 /// in order.
-pub fn term_at(base: Position, terms: &[Position], last: u64, index: u64) -> Option<u64> {
+pub fn term_at(base: LogId, terms: &[LogId], last: u64, index: u64) -> Option<u64> {
     let started = terms.partition_point(|first| first.index <= index);
     let term = started
         .checked_sub(1)
@@ -87,12 +87,12 @@ impl Log {
     }
 
     /// Returns the position of the last entry included in the snapshot. The log starts after it.
-    pub(crate) fn base(&self) -> Position {
+    pub(crate) fn base(&self) -> LogId {
         self.terms[0]
     }
 
-    pub(crate) fn last(&self) -> Position {
-        Position::new(self.last, self.terms[self.terms.len() - 1].term)
+    pub(crate) fn last(&self) -> LogId {
+        LogId::new(self.last, self.terms[self.terms.len() - 1].term)
     }
 
     pub(crate) fn durable(&self) -> u64 {
@@ -105,15 +105,15 @@ impl Log {
         term_at(self.base(), &self.terms[1..], self.last, index)
     }
 
-    pub(crate) fn contains(&self, position: Position) -> bool {
+    pub(crate) fn contains(&self, position: LogId) -> bool {
         self.term_at(position.index) == Some(position.term)
     }
 
     /// Returns the position at `index`, or the snapshot position if the log does not contain
     /// `index`.
-    pub(crate) fn position_at(&self, index: u64) -> Position {
+    pub(crate) fn position_at(&self, index: u64) -> LogId {
         let term = self.term_at(index);
-        term.map_or(self.base(), |term| Position::new(index, term))
+        term.map_or(self.base(), |term| LogId::new(index, term))
     }
 
     /// Returns whether the log still contains all of `entries`. The check is needed because the
@@ -129,18 +129,18 @@ impl Log {
     /// If another replica's log contains `limit` and this log does not, the two logs can match only
     /// up to the returned position. The search for the last common entry can therefore skip an
     /// entire term at a time (end of Raft §5.3).
-    pub(crate) fn find_conflict_by_term(&self, limit: Position) -> Position {
+    pub(crate) fn find_conflict_by_term(&self, limit: LogId) -> LogId {
         let mut index = limit.index.min(self.last);
         for first_of_term in self.terms.iter().rev() {
             if first_of_term.index > limit.index {
                 continue;
             }
             if first_of_term.term <= limit.term {
-                return Position::new(index, first_of_term.term);
+                return LogId::new(index, first_of_term.term);
             }
             index = first_of_term.index.saturating_sub(1);
         }
-        Position::new(limit.index.min(self.base().index), self.base().term)
+        LogId::new(limit.index.min(self.base().index), self.base().term)
     }
 
     /// Returns the membership in effect, which is the latest one in the log, whether or not it is
@@ -209,7 +209,7 @@ impl Log {
     }
 
     fn advance_last(&mut self, entry: &Entry) {
-        let (Position { index, term }, last) = (entry.position, self.last());
+        let (LogId { index, term }, last) = (entry.position, self.last());
         assert!(
             index == last.index + 1,
             "entry {index} does not follow {last}"
@@ -299,10 +299,10 @@ impl Log {
         }
     }
 
-    /// Evicts the oldest entries until the cache fits into `bytes_max`. Only entries that are both
+    /// Evicts the oldest entries until the cache fits into `max_bytes`. Only entries that are both
     /// durable and committed are evicted.
-    pub(crate) fn shrink_cache(&mut self, bytes_max: usize, committed: u64) {
-        self.cache.shrink(bytes_max, committed.min(self.durable));
+    pub(crate) fn shrink_cache(&mut self, max_bytes: usize, committed: u64) {
+        self.cache.shrink(max_bytes, committed.min(self.durable));
     }
 
     /// Returns the index of the oldest cached entry, or the last index plus one if the cache is
@@ -319,19 +319,19 @@ impl Log {
         entries.map(Entry::bytes).sum()
     }
 
-    /// Returns the entries starting at `first`, up to `bytes_max` bytes. At least one entry is
+    /// Returns the entries starting at `first`, up to `max_bytes` bytes. At least one entry is
     /// returned, even if it exceeds the limit. Returns `None` if `first` is not cached.
-    pub(crate) fn cached(&mut self, first: u64, bytes_max: usize) -> Option<Arc<[Entry]>> {
-        (first >= self.cached_from()).then(|| self.cache.get(first, self.last, bytes_max))
+    pub(crate) fn cached(&mut self, first: u64, max_bytes: usize) -> Option<Arc<[Entry]>> {
+        (first >= self.cached_from()).then(|| self.cache.get(first, self.last, max_bytes))
     }
 
-    /// Returns a batch of entries to apply, from `first` to `last` and limited to `bytes_max`
+    /// Returns a batch of entries to apply, from `first` to `last` and limited to `max_bytes`
     /// bytes. The batch contains at least one entry. If the entries are not cached, returns the
     /// range to read from storage.
-    pub(crate) fn batch_to_apply(&mut self, first: u64, last: u64, bytes_max: usize) -> Apply {
+    pub(crate) fn batch_to_apply(&mut self, first: u64, last: u64, max_bytes: usize) -> Apply {
         let cached_from = self.cached_from();
         if first >= cached_from {
-            return Apply::Entries(self.cache.share(first, last, bytes_max));
+            return Apply::Entries(self.cache.share(first, last, max_bytes));
         }
         let last = last.min(cached_from - 1);
         Apply::Stored { first, last }

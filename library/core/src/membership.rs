@@ -125,7 +125,7 @@ impl Membership {
     /// Adds the member as a learner, so that it can catch up before it votes (thesis §4.2.1).
     fn add(&mut self, member: &Member) -> Result<(), ChangeError> {
         if self.member(member.id).is_some() {
-            return Err(ChangeError::Known(member.id));
+            return Err(ChangeError::AlreadyMember(member.id));
         }
         if let Some(replaced) = member.replaces {
             self.member_mut(replaced)?;
@@ -158,7 +158,7 @@ impl Membership {
 
     fn member_mut(&mut self, id: ReplicaId) -> Result<&mut Member, ChangeError> {
         let member = self.members.iter_mut().find(|member| member.id == id);
-        member.ok_or(ChangeError::Unknown(id))
+        member.ok_or(ChangeError::MemberNotFound(id))
     }
 
     /// Returns the changes that promote `learner` and remove the member that it replaces. If other
@@ -267,7 +267,7 @@ impl Leader {
         for member in &next.members {
             let is_other = common
                 .directory_id_of(member.id)
-                .is_some_and(|directory_id| !member.may_be(directory_id));
+                .is_some_and(|directory_id| !member.matches_directory(directory_id));
             if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
                 // Reset the replication progress, because it refers to the member's old data
                 // directory.

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::{
-    Entry, InstanceId, Position, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum,
+    Entry, InstanceId, LogId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum,
     codec_struct,
 };
 
@@ -44,7 +44,7 @@ pub struct Message {
 
 /// The delivery class of a message, which determines its ordering relative to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Class {
+pub enum MessageClass {
     /// Small, latency-sensitive messages: votes, heartbeats, replies and reads. They may overtake
     /// all other messages.
     Urgent,
@@ -109,7 +109,7 @@ pub enum Body {
         /// The id of the old data directory.
         of: u64,
         /// The sender's last entry.
-        last: Position,
+        last: LogId,
     },
     /// Allows a witness whose disk is full to drop its entries up to this index. The entries are
     /// committed and durable on the sender, and the member that lacks them has lost its data.
@@ -155,7 +155,7 @@ pub struct RequestVote {
     /// The kind of vote.
     pub kind: VoteKind,
     /// The candidate's last log entry.
-    pub last: Position,
+    pub last: LogId,
 }
 
 /// The kind of vote that a candidate requests.
@@ -204,7 +204,7 @@ pub struct AppendEntries {
     /// Identifies the request.
     pub stamp: Stamp,
     /// The entry immediately preceding `entries` (`prevLogIndex` and `prevLogTerm`).
-    pub prev: Position,
+    pub prev: LogId,
     /// The leader's commit index.
     pub committed: u64,
     /// The index up to which a witness can discard its entries, because they are stored on full
@@ -259,7 +259,7 @@ pub enum AppendOutcome {
         prev: u64,
         /// The follower's last entry whose index and term are both no higher than those of `prev`.
         /// The two logs cannot match beyond this entry.
-        hint: Position,
+        hint: LogId,
     },
     /// The request was a heartbeat, so the reply carries no information about the log.
     Heartbeat,
@@ -366,12 +366,12 @@ impl Body {
 
 impl Message {
     /// Returns the delivery class of this message.
-    pub fn class(&self) -> Class {
+    pub fn class(&self) -> MessageClass {
         match &self.body {
             // Entries that arrived after `Stopped` would make the follower support its sender again.
-            Body::AppendEntries(_) | Body::Forward(_) | Body::Stopped => Class::Bulk,
-            Body::InstallSnapshot(_) => Class::Snapshot,
-            _ => Class::Urgent,
+            Body::AppendEntries(_) | Body::Forward(_) | Body::Stopped => MessageClass::Bulk,
+            Body::InstallSnapshot(_) => MessageClass::Snapshot,
+            _ => MessageClass::Urgent,
         }
     }
 

@@ -9,7 +9,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
-use crate::{Entry, HardState, LeaderQuery, Message, Position, ReplicaId, SnapshotMeta, Timing};
+use crate::{Entry, HardState, LeaderQuery, LogId, Message, ReplicaId, SnapshotMeta, Timing};
 
 /// The work that the caller must perform, as returned by [`Raft::outputs`](crate::Raft::outputs).
 ///
@@ -19,10 +19,10 @@ use crate::{Entry, HardState, LeaderQuery, Message, Position, ReplicaId, Snapsho
 pub struct Outputs {
     /// Messages to send now. The caller does not have to wait for `write`, because the replica
     /// holds back any message that depends on a write until it receives
-    /// [`Input::Flushed`](crate::Input::Flushed) for that write.
+    /// [`Input::Synced`](crate::Input::Synced) for that write.
     pub messages: Vec<Box<Message>>,
     /// Data to persist, in the order of the write numbers. Report completion with
-    /// [`Input::Flushed`](crate::Input::Flushed).
+    /// [`Input::Synced`](crate::Input::Synced).
     pub write: Option<Write>,
     /// A reply to send to the leader only after `write` is durable. Like any message, it may be
     /// lost.
@@ -110,7 +110,7 @@ pub struct Fetch {
     /// The last index.
     pub last: u64,
     /// The size limit in bytes. At least one entry must be read, even if it is larger.
-    pub bytes_max: usize,
+    pub max_bytes: usize,
 }
 
 /// The reason why a proposal or read was rejected. A rejected proposal was not appended to the log.
@@ -128,7 +128,7 @@ pub enum Rejection {
     /// An error has paused the leader's state machine, and no other voter can take over.
     ApplyPaused,
     /// The proposal requires a different membership version. The value is the current version.
-    OtherVersion(u64),
+    VersionMismatch(u64),
     /// The membership change was rejected.
     Change(ChangeError),
     /// The proposal's predecessor is not in the log. The value is the number of the last appended
@@ -151,9 +151,9 @@ pub enum ChangeError {
     /// committed yet. Retry later.
     InProgress,
     /// No member has this id.
-    Unknown(ReplicaId),
+    MemberNotFound(ReplicaId),
     /// A member with this id already exists.
-    Known(ReplicaId),
+    AlreadyMember(ReplicaId),
     /// The address is already used by this member.
     AddressInUse(String, ReplicaId),
     /// No voter that is eligible to lead would remain. Witnesses do not count.
@@ -210,7 +210,7 @@ pub enum RaftEvent {
         state: State,
     },
     /// This replica started a pre-vote or an election.
-    Campaigns(Campaign),
+    ElectionStarted(Campaign),
     /// This replica rejected the candidate's vote or pre-vote request.
     VoteRejected(ReplicaId, VoteRejection),
     /// This replica stepped down as leader.
@@ -224,21 +224,21 @@ pub enum RaftEvent {
     /// The leader's entry at this position conflicts with a locally committed entry. The replica
     /// must stop, because it may hold the last copy of committed entries. By the time this event is
     /// emitted, the replica has recorded the divergence on disk.
-    Diverged(Position),
+    ClusterLostEntries(LogId),
     /// Another leader of this replica's term has a newer membership, so the data directory is an
     /// outdated copy. The replica has recorded that on disk, and must stop.
     RolledBack,
     /// A peer reported a higher incarnation number for this replica, so the replica has increased
     /// its incarnation number. Either the system clock went backward, or a second process is
     /// running on a copy of the data directory.
-    StaleStart,
+    StaleIncarnation,
     /// The leader has found the index up to which this follower's log matches the leader's log. The
     /// event is emitted once each time the follower starts or a leader is elected.
-    Matches(ReplicaId),
+    FollowerMatched(ReplicaId),
     /// The given member, which may be this replica, has lost entries that it had acknowledged. The
     /// position is that of the last lost entry. The leader resends the entries. Until the member
     /// has received them again, it does not vote for candidates that lack them.
-    LostEntries(ReplicaId, Position),
+    LostEntries(ReplicaId, LogId),
     /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
     /// replica is a witness. The replica must stop.
     WitnessMismatch,
@@ -270,7 +270,7 @@ pub enum VoteRejection {
     /// promise.
     HasLeader(Option<ReplicaId>),
     /// The candidate's log, which ends at this position, is less up-to-date than this replica's.
-    StaleLog(Position),
+    StaleLog(LogId),
     /// The candidate's term is stale.
     StaleTerm,
     /// This replica has voted for another candidate in this term.
@@ -299,14 +299,14 @@ pub enum StepDown {
     /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,
     /// The given replica leads the same term, so some member has lost its vote.
-    OtherLeader(ReplicaId),
+    RivalLeader(ReplicaId),
 }
 
 /// The reason why a message was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IgnoreReason {
     /// The message is addressed to another cluster or replica.
-    OtherRecipient,
+    RecipientMismatch,
     /// The sender's data directory is not the one that the member is bound to.
     SenderDirectoryId,
     /// The message is addressed to this replica's id, but to another data directory.
@@ -318,7 +318,7 @@ pub enum IgnoreReason {
     /// its term by a limited amount instead of adopting the message's term.
     DistantTerm,
     /// The sender belongs to another cluster that was bootstrapped with the same settings.
-    OtherInstance,
+    InstanceMismatch,
     /// The sender leads this leader's term with an older membership.
     RolledBack,
 }

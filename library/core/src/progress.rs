@@ -19,7 +19,7 @@ use crate::{Config, ReplicaId, codec_enum, codec_struct};
 pub(crate) const STALL_TIMEOUTS: u64 = 5;
 /// The lowest supported bandwidth to a follower, in bytes per second.
 const BANDWIDTH_MIN: u64 = 16 << 10;
-/// The round-trip time that [`Config::in_flight_messages_max`] is meant for, in nanoseconds.
+/// The round-trip time that [`Config::max_in_flight_messages`] is meant for, in nanoseconds.
 const WINDOW_ROUND_TRIP: u64 = 20_000_000;
 
 /// The replication progress of one follower (Raft Figure 2: `nextIndex` and `matchIndex`).
@@ -244,8 +244,8 @@ impl Progress {
                 let bytes: usize = self.in_flight.iter().map(|(_, bytes)| bytes).sum();
                 let scale = 1 + self.estimator.estimate / ROUND_TRIPS / WINDOW_ROUND_TRIP;
                 let has_room = self.in_flight.len() / (scale as usize)
-                    < config.in_flight_messages_max
-                    && bytes < config.in_flight_bytes_max;
+                    < config.max_in_flight_messages
+                    && bytes < config.max_in_flight_bytes;
                 has_room || self.in_flight.is_empty()
             }
             ProgressState::Paused | ProgressState::Snapshot(_) => false,

@@ -141,7 +141,7 @@ impl Leader {
         if self.transfer.is_some() || !(common.is_eligible_to_lead() || unblocks_successor) {
             return Err(Rejection::Transferring);
         }
-        if self.uncommitted_bytes >= common.config.uncommitted_bytes_max {
+        if self.uncommitted_bytes >= common.config.max_uncommitted_bytes {
             return Err(Rejection::Busy);
         }
         let version = common.log.membership().version;
@@ -149,7 +149,7 @@ impl Leader {
             .members_version
             .is_some_and(|required| required != version)
         {
-            return Err(Rejection::OtherVersion(version));
+            return Err(Rejection::VersionMismatch(version));
         }
         if proposal.kind != EntryKind::Membership {
             self.append(common, number, proposal);

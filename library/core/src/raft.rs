@@ -20,8 +20,8 @@ use crate::timer::Timer;
 use crate::timers::Crash;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, ConfigError, IgnoreReason, Input, Message, Now, Outputs, Position, RaftEvent,
-    ReplicaId, Restored, State, Timing, Vote, codec_enum, codec_struct,
+    Config, ConfigError, IgnoreReason, Input, LogId, Message, Now, Outputs, RaftEvent, ReplicaId,
+    Restored, State, Timing, Vote, codec_enum, codec_struct,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -47,7 +47,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
 /// raft.step(now, Input::Wake);
 /// let write = raft.outputs(now).write.expect("its vote");
-/// raft.step(now, Input::Flushed(write.number));
+/// raft.step(now, Input::Synced(write.number));
 /// assert_eq!(raft.state(), State::Leader);
 /// ```
 #[derive(Clone, Debug, Hash)]
@@ -93,7 +93,7 @@ pub(crate) struct Common {
 
     pub(crate) status: MemberStatus,
     /// See [`HardState::lost_up_to`](crate::HardState::lost_up_to).
-    pub(crate) lost_up_to: Option<Position>,
+    pub(crate) lost_up_to: Option<LogId>,
     /// How often this replica has found evidence that its cluster is a duplicate.
     pub(crate) duplicate_evidence: u32,
     /// The leader of this term, if it is known.
@@ -232,7 +232,7 @@ impl Raft {
             Input::Read(ticket) => common.read(ticket),
             Input::Query(number, query) => common.query_leader(number, query),
             Input::Answer(query, answer) => self.answer(&query, answer),
-            Input::Flushed(write) => self.flushed(write),
+            Input::Synced(write) => self.flushed(write),
             Input::Applied(index) => common.applied(index),
             Input::Fetched(to, entries) => {
                 self.if_leader(|leader, common| leader.handle_fetched(common, to, entries.into()));
@@ -276,8 +276,8 @@ impl Raft {
         }
         common.apply_committed();
         common.report_leadership(state);
-        let cache_bytes_max = common.config.cache_bytes_max;
-        common.log.shrink_cache(cache_bytes_max, common.committed);
+        let max_cache_bytes = common.config.max_cache_bytes;
+        common.log.shrink_cache(max_cache_bytes, common.committed);
         mem::take(&mut common.out)
     }
 
@@ -384,7 +384,7 @@ impl Raft {
         let (common, from) = (&mut self.common, message.from);
         common.out.events.push(RaftEvent::Ignored(from, reason));
         match (reason, &message.body) {
-            (IgnoreReason::OtherInstance, _) => common.check_duplicate(message),
+            (IgnoreReason::InstanceMismatch, _) => common.check_duplicate(message),
             (IgnoreReason::StaleIncarnation, _) => common.report_later_incarnation(from),
             // This reply is the only way for an initial member to discover that its data directory
             // was wiped.

@@ -10,7 +10,7 @@ use crate::leader::Leader;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::Common;
-use crate::{Entry, Fetch, Leases, Position, RaftEvent, ReplicaId};
+use crate::{Entry, Fetch, Leases, LogId, RaftEvent, ReplicaId};
 
 impl Leader {
     /// Sends each follower its missing entries, subject to flow control.
@@ -147,7 +147,7 @@ impl Leader {
         if index > progress.match_index {
             progress.progress_at = common.now.monotonic;
             let is_first = progress.match_index == 0;
-            let event = is_first.then_some(RaftEvent::Matches(from));
+            let event = is_first.then_some(RaftEvent::FollowerMatched(from));
             common.out.events.extend(event);
         }
         let newly_matched = progress.match_index + 1..=index;
@@ -228,9 +228,9 @@ impl Leader {
 impl Progress {
     /// Returns the last entry that a restarted follower had acknowledged in this term, if `hint`
     /// shows that the entry is no longer in the follower's log.
-    fn lost_up_to(&self, term: u64, hint: Position) -> Option<Position> {
+    fn lost_up_to(&self, term: u64, hint: LogId) -> Option<LogId> {
         let before_restart = self.acknowledged.filter(|index| *index > self.match_index);
-        let acknowledged = before_restart.map(|index| Position::new(index, term));
+        let acknowledged = before_restart.map(|index| LogId::new(index, term));
         acknowledged.filter(|at| *at > hint)
     }
 
@@ -293,15 +293,15 @@ impl Common {
     /// Returns as many entries starting at `first` as fit into a message. If they are not cached,
     /// requests them from storage and returns `None`.
     pub(crate) fn entries_for(&mut self, to: ReplicaId, first: u64) -> Option<Arc<[Entry]>> {
-        let bytes_max = self.config.message_bytes_max;
-        let entries = self.log.cached(first, bytes_max);
+        let max_bytes = self.config.max_message_bytes;
+        let entries = self.log.cached(first, max_bytes);
         if entries.is_none() {
             let last = self.log.cached_from() - 1;
             self.out.fetch.push(Fetch {
                 to,
                 first,
                 last,
-                bytes_max,
+                max_bytes,
             });
         }
         entries

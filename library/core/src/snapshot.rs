@@ -13,7 +13,7 @@ use crate::leader::Leader;
 use crate::message::{Body, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Message, Position, ReplicaId, SnapshotMeta};
+use crate::{LogId, Message, ReplicaId, SnapshotMeta};
 
 impl Raft {
     /// Wraps a snapshot chunk or a chunk reply in a message.
@@ -56,7 +56,7 @@ impl Raft {
 
     /// Returns whether the snapshot is valid and ahead of the commit index.
     fn may_install(&mut self, base: &SnapshotMeta) -> bool {
-        let (Position { index, term }, common) = (base.position, &self.common);
+        let (LogId { index, term }, common) = (base.position, &self.common);
         if !base.is_plausible() || term > common.term {
             return false;
         }

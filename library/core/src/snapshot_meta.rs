@@ -3,20 +3,20 @@
 use alloc::vec::Vec;
 
 use crate::types::PLAUSIBLE_MAX;
-use crate::{Membership, Position};
+use crate::{LogId, Membership};
 
 /// Snapshot metadata. The snapshot covers all entries up to `position`, and the log starts after
 /// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SnapshotMeta {
     /// The last entry included in the snapshot.
-    pub position: Position,
+    pub position: LogId,
     /// The membership in effect at that entry.
     pub membership: Membership,
     /// The position of the first entry in each recent term, up to `position`. At most
     /// [`TERMS_MAX`](Self::TERMS_MAX) terms are kept. Replicas use these positions to detect that
     /// their committed entries have diverged.
-    pub terms: Vec<Position>,
+    pub terms: Vec<LogId>,
 }
 
 impl SnapshotMeta {
@@ -25,7 +25,7 @@ impl SnapshotMeta {
 
     /// Extends the metadata to include the next entry. If that entry is a membership change, the
     /// caller must update `membership`.
-    pub fn advance(&mut self, next: Position) {
+    pub fn advance(&mut self, next: LogId) {
         self.position = next;
         if self.terms.last().is_none_or(|first| first.term < next.term) {
             self.terms.push(next);
@@ -47,8 +47,8 @@ impl SnapshotMeta {
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term
     /// is no longer recorded.
-    pub fn position_at(&self, index: u64) -> Option<Position> {
+    pub fn position_at(&self, index: u64) -> Option<LogId> {
         let first_of_term = self.terms.iter().rfind(|first| first.index <= index)?;
-        (index <= self.position.index).then_some(Position::new(index, first_of_term.term))
+        (index <= self.position.index).then_some(LogId::new(index, first_of_term.term))
     }
 }

@@ -45,34 +45,34 @@ impl fmt::Display for ReplicaId {
 /// the more up-to-date one (Raft §5.4.1).
 ///
 /// ```
-/// # use little_raft_core::Position;
-/// let (longer, newer) = (Position::new(9, 1), Position::new(3, 2));
+/// # use little_raft_core::LogId;
+/// let (longer, newer) = (LogId::new(9, 1), LogId::new(3, 2));
 /// assert!(newer > longer);
 /// assert_eq!(newer.to_string(), "3@2");
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Position {
+pub struct LogId {
     /// The term in which a leader appended the entry.
     pub term: u64,
     /// The entry's index. The first entry has index 1, and index 0 denotes the position before it.
     pub index: u64,
 }
 
-impl Position {
+impl LogId {
     /// Creates a position from an index and a term.
     pub const fn new(index: u64, term: u64) -> Self {
         Self { term, index }
     }
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.index, self.term)
     }
 }
 
-impl fmt::Debug for Position {
+impl fmt::Debug for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -106,7 +106,7 @@ pub enum EntryKind {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The entry's index and term.
-    pub position: Position,
+    pub position: LogId,
     /// The number of the [`Proposal`](crate::Proposal) that produced this entry, or zero if the
     /// leader created it.
     pub proposal: u64,
@@ -172,10 +172,10 @@ pub struct HardState {
     pub replaced_in: Option<u64>,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
-    pub diverged_at: Option<Position>,
+    pub diverged_at: Option<LogId>,
     /// The last entry that this replica acknowledged and then lost. The replica votes as if its log
     /// still ended at that entry.
-    pub lost_up_to: Option<Position>,
+    pub lost_up_to: Option<LogId>,
     /// Whether the data directory was found to be an outdated copy. If so, the replica must not
     /// run.
     pub is_rolled_back: bool,

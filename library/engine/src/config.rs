@@ -11,9 +11,9 @@ pub struct EngineConfig {
     pub random: u32,
     /// The maximum total size of uncommitted proposals, in bytes. The same limit applies separately
     /// to pending leader queries.
-    pub proposals_bytes_max: usize,
+    pub max_proposal_bytes: usize,
     /// The maximum number of pending reads.
-    pub reads_count_max: usize,
+    pub max_reads: usize,
     /// The number of entries that are retained for lagging followers when the state machine is
     /// durable.
     pub tail_entries: u64,
@@ -25,7 +25,7 @@ pub struct EngineConfig {
     /// The maximum size of the entries retained for a follower that is catching up, in bytes. If
     /// the follower is receiving a snapshot, the limit increases by the size of the snapshot data
     /// that it has received.
-    pub held_bytes_max: u64,
+    pub max_held_bytes: u64,
     /// The rate limit for sending snapshots, in bytes per second across all followers, or `None`
     /// for no limit.
     pub snapshot_rate: Option<u64>,
@@ -33,7 +33,7 @@ pub struct EngineConfig {
     /// provides them.
     pub digest_interval: Duration,
     /// The version beyond which this replica does not let the cluster version increase.
-    pub version_max: u32,
+    pub max_version: u32,
     /// Whether to measure write latency and round-trip times.
     pub is_observed: bool,
 }
@@ -43,15 +43,15 @@ impl Default for EngineConfig {
         Self {
             timeout: Duration::from_secs(5),
             random: 0,
-            proposals_bytes_max: 64 << 20,
-            reads_count_max: 1 << 16,
+            max_proposal_bytes: 64 << 20,
+            max_reads: 1 << 16,
             tail_entries: 10_000,
             tail_bytes: 64 << 20,
             keeps_tail_before_snapshots: false,
-            held_bytes_max: 1 << 30,
+            max_held_bytes: 1 << 30,
             snapshot_rate: None,
             digest_interval: Duration::from_secs(20),
-            version_max: u32::MAX,
+            max_version: u32::MAX,
             is_observed: false,
         }
     }

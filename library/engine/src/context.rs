@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use little_raft_core::Position;
+use little_raft_core::LogId;
 
 /// Describes the log entry that is being applied. It is identical on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Context {
         }
     }
 
-    pub(crate) fn at(position: Position, time: u64, version: u32) -> Self {
+    pub(crate) fn at(position: LogId, time: u64, version: u32) -> Self {
         Self {
             term: position.term,
             version,

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::{fmt, io};
 
-use little_raft_core::{Entry, Position, codec_struct};
+use little_raft_core::{Entry, LogId, codec_struct};
 
 /// The identifier of a log entry: its index, term and checksum, written as `17@3:09c1f4e2`.
 ///
@@ -19,7 +19,7 @@ use little_raft_core::{Entry, Position, codec_struct};
 )]
 pub struct EntryId {
     /// The entry's index and term.
-    pub position: Position,
+    pub position: LogId,
     /// The checksum of the entry's payload.
     pub checksum: u32,
 }
@@ -53,7 +53,7 @@ impl FromStr for EntryId {
             let (index, rest) = text.split_once('@')?;
             let (term, checksum) = rest.split_once(':')?;
             Some(Self {
-                position: Position::new(index.parse().ok()?, term.parse().ok()?),
+                position: LogId::new(index.parse().ok()?, term.parse().ok()?),
                 checksum: u32::from_str_radix(checksum, 16).ok()?,
             })
         };

@@ -14,7 +14,10 @@ pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns whether a join request was rejected only because the id is already in the membership. An
 /// operator may have added that member in advance for the joining replica.
 pub fn may_be_expected(rejected: &MembersError) -> bool {
-    matches!(rejected, MembersError::Rejected(ChangeError::Known(_)))
+    matches!(
+        rejected,
+        MembersError::Rejected(ChangeError::AlreadyMember(_))
+    )
 }
 
 /// Checks whether a joining replica may take the place of the member with the same id. Returns

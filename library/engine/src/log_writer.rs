@@ -48,7 +48,7 @@ impl LogOutcome {
             step(Input::HasDiskSpace(has_disk_space));
         }
         if let Some(write) = self.flushed {
-            step(Input::Flushed(write));
+            step(Input::Synced(write));
         }
     }
 }
@@ -180,7 +180,7 @@ mod tests {
         assert!(!outcome.retry && outcome.acknowledgement.is_some());
         let mut inputs = Vec::new();
         outcome.for_each_input(|input| inputs.push(input));
-        assert_eq!(inputs, [Input::HasDiskSpace(true), Input::Flushed(3)]);
+        assert_eq!(inputs, [Input::HasDiskSpace(true), Input::Synced(3)]);
         log.run([write(4)]).expect("append should succeed");
         assert_eq!(
             *disk.written.lock().expect("mutex should not be poisoned"),

@@ -3,7 +3,7 @@
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{Chunks, Entry, Identity, Position, Restored, SnapshotMeta, Write};
+use little_raft_core::{Chunks, Entry, Identity, LogId, Restored, SnapshotMeta, Write};
 
 use crate::error::StorageError;
 use crate::storage::{
@@ -143,7 +143,7 @@ impl Disk {
 }
 
 impl LogReader for MemoryStorage {
-    fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         let mut disk = self.disk();
         let (begin, end) = (disk.base.position.index + 1, disk.last());
         if first < begin || last > end {
@@ -156,7 +156,7 @@ impl LogReader for MemoryStorage {
                 StorageError::fatal(text)
             });
         }
-        Ok(disk.entries.get(first, last, bytes_max).to_vec())
+        Ok(disk.entries.get(first, last, max_bytes).to_vec())
     }
 }
 
@@ -169,7 +169,7 @@ impl SnapshotFiles for MemoryStorage {
         }))
     }
 
-    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+    fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError> {
         let disk = self.disk();
         let found = disk
             .snapshots
@@ -183,7 +183,7 @@ impl SnapshotFiles for MemoryStorage {
         }
     }
 
-    fn remove_to(&self, index: u64) -> Result<(), StorageError> {
+    fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
         let is_kept = |(base, _): &(SnapshotMeta, _)| base.position.index > index;
         self.disk().snapshots.retain(is_kept);
         Ok(())

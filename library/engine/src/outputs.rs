@@ -59,7 +59,7 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
 pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
-        RaftEvent::Diverged(at) => Some(StopReason::ClusterLostEntries { at }),
+        RaftEvent::ClusterLostEntries(at) => Some(StopReason::ClusterLostEntries { at }),
         RaftEvent::Duplicate(peer) => Some(StopReason::ClusterConflict { peer }),
         RaftEvent::RolledBack => Some(StopReason::RolledBack),
         RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),

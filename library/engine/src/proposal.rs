@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::session::Once;
+use crate::session::RequestId;
 
 /// The timeout, term and session of a proposal, for `Replica::propose_with`.
 ///
@@ -13,12 +13,12 @@ use crate::session::Once;
 /// # use little_raft::error::ProposeError;
 /// # use little_raft::request::ProposeOptions;
 /// # let replica = leader()?;
-/// let options = ProposeOptions::new().within(Duration::from_secs(30));
+/// let options = ProposeOptions::new().timeout(Duration::from_secs(30));
 /// assert_eq!(replica.propose_with(1, options).wait()?.response, 1);
 ///
 /// let earlier_term = ProposeOptions::new().in_term(replica.status().term - 1);
 /// let rejected = replica.propose_with(1, earlier_term).wait();
-/// assert!(matches!(rejected, Err(ProposeError::OtherTerm { .. })));
+/// assert!(matches!(rejected, Err(ProposeError::TermMismatch { .. })));
 /// # Ok(())
 /// # }
 /// ```
@@ -28,10 +28,10 @@ use crate::session::Once;
 pub struct ProposeOptions {
     /// See [`in_term`](Self::in_term).
     pub term: Option<u64>,
-    /// See [`within`](Self::within).
-    pub within: Option<Duration>,
-    /// See [`once`](Self::once).
-    pub once: Option<Once>,
+    /// See [`timeout`](Self::timeout).
+    pub timeout: Option<Duration>,
+    /// See [`request_id`](Self::request_id).
+    pub request_id: Option<RequestId>,
 }
 
 impl ProposeOptions {
@@ -45,15 +45,15 @@ impl ProposeOptions {
     /// If the proposal times out before it could have reached any leader, the error is
     /// [`NoLeader`](crate::error::ProposeError::NoLeader). Otherwise, the error is
     /// [`Unknown`](crate::error::ProposeError::Unknown).
-    pub fn within(mut self, time: Duration) -> Self {
-        self.within = Some(time);
+    pub fn timeout(mut self, time: Duration) -> Self {
+        self.timeout = Some(time);
         self
     }
 
     /// Applies the command at most once, no matter how often it is proposed with this key from a
     /// [`Session`](crate::session::Session).
-    pub fn once(mut self, once: Once) -> Self {
-        self.once = Some(once);
+    pub fn request_id(mut self, request_id: RequestId) -> Self {
+        self.request_id = Some(request_id);
         self
     }
 

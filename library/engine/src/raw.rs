@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft_core::{LeaderQuery, Position, ReplicaId};
+use little_raft_core::{LeaderQuery, LogId, ReplicaId};
 
 use crate::context::Context;
 use crate::encoding::Encoding;
@@ -107,13 +107,13 @@ pub trait RawStateMachine: Sized + Send + 'static {
     }
 
     /// Returns the time at which [`wake`](Self::wake) should be called, if any.
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         None
     }
 
     /// Handles the timer. This method cannot return an I/O error, so defer any writes to
     /// [`commit`](DurableStateMachine::commit).
-    fn wake(&mut self, context: &Context) {
+    fn on_timer(&mut self, context: &Context) {
         let _ = context;
     }
 
@@ -124,7 +124,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
     }
 
     /// Answers a leader query, which bypasses the log.
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         let _ = query;
         Bytes::new()
     }
@@ -158,14 +158,14 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// and retries the call, so the call must be safe to repeat. [`io::ErrorKind::InvalidData`]
     /// starts a repair. Any other error stops the replica, because a failed fsync must not be
     /// retried.
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()>;
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()>;
 
     /// Returns the arguments of the last [`commit`](Self::commit) that would survive a power
     /// failure, or default values if there is no such commit.
     ///
     /// If the previous process was killed, its writes may exist only in the page cache. The state
     /// machine should therefore sync its files and their directory when it opens them.
-    fn durable(&self) -> (Position, LibraryState);
+    fn last_persisted(&self) -> (LogId, LibraryState);
 
     /// Makes the last [`commit`](Self::commit) durable. The library calls this method when it wants
     /// to compact the log, and [`durable`](Self::durable) has not advanced by itself.
@@ -185,9 +185,9 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Keep that index apart from the arguments of [`commit`](Self::commit), which
     /// [`durable`](Self::durable) must still return unchanged. After a crash between the two, the
     /// library replays only its own state up to the index. A retry of one of those commands fails
-    /// with [`Settled`](crate::error::ProposeError::Settled) instead of being applied again.
+    /// with [`ResponseDiscarded`](crate::error::ProposeError::ResponseDiscarded) instead of being applied again.
     ///
-    /// The index also covers earlier [timers](RawStateMachine::wake), so store their effects no later
+    /// The index also covers earlier [timers](RawStateMachine::on_timer), so store their effects no later
     /// than the next command. [`restore`](RawStateMachine::restore) must reset it to zero.
     fn applied_index(&self) -> Option<u64> {
         None
@@ -241,12 +241,12 @@ pub trait Kind<M: RawStateMachine> {
     /// # Errors
     ///
     /// Returns any error from the state machine.
-    fn commit(_: &mut M, _: Position, _: &LibraryState) -> io::Result<()> {
+    fn commit(_: &mut M, _: LogId, _: &LibraryState) -> io::Result<()> {
         Ok(())
     }
 
-    /// Calls [`DurableStateMachine::durable`], or returns `None` if the state is in memory.
-    fn durable(_: &M) -> Option<(Position, LibraryState)> {
+    /// Calls [`DurableStateMachine::last_persisted`], or returns `None` if the state is in memory.
+    fn last_persisted(_: &M) -> Option<(LogId, LibraryState)> {
         None
     }
 
@@ -282,12 +282,12 @@ pub trait Kind<M: RawStateMachine> {
 impl<M: RawStateMachine> Kind<M> for InMemory {}
 
 impl<M: DurableStateMachine> Kind<M> for Durable {
-    fn commit(machine: &mut M, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(machine: &mut M, position: LogId, library: &LibraryState) -> io::Result<()> {
         machine.commit(position, library)
     }
 
-    fn durable(machine: &M) -> Option<(Position, LibraryState)> {
-        Some(machine.durable())
+    fn last_persisted(machine: &M) -> Option<(LogId, LibraryState)> {
+        Some(machine.last_persisted())
     }
 
     fn sync(machine: &mut M) -> io::Result<()> {
@@ -346,7 +346,7 @@ pub trait Stager: Send + Sync + 'static {
     /// # Errors
     /// Delete any partial data before returning an error. The replica continues to run, and the
     /// snapshot is sent again.
-    fn stage(&self, position: Position, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>>;
+    fn stage(&self, position: LogId, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>>;
 }
 
 /// The library's own state at a log index, such as the membership and the sessions. A durable

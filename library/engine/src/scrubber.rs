@@ -16,7 +16,7 @@
 use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
-use little_raft_core::Position;
+use little_raft_core::LogId;
 
 use crate::error::StorageError;
 use crate::event::Observer;
@@ -113,7 +113,7 @@ impl Scrubber {
 
     /// Reads back the newest snapshot if it can replace the entries up to `through`.
     fn find_replacement(&mut self, through: u64, pause: &mut dyn FnMut(usize) -> bool) -> Finding {
-        let is_wanted = |at: &Position| !self.is_durable && (1..=at.index).contains(&through);
+        let is_wanted = |at: &LogId| !self.is_durable && (1..=at.index).contains(&through);
         let mut snapshot = None;
         if let Some(newest) = self.positions().pop().filter(is_wanted) {
             match self.read_snapshot(newest, pause) {
@@ -125,24 +125,24 @@ impl Scrubber {
         Finding::CorruptLog { through, snapshot }
     }
 
-    fn corrupt_snapshot(&mut self, at: Position, cause: String) -> Finding {
+    fn corrupt_snapshot(&mut self, at: LogId, cause: String) -> Finding {
         self.found(cause);
         Finding::CorruptSnapshot { index: at.index }
     }
 
     /// Deletes the corrupt ones among the `older` snapshots, which an intact snapshot supersedes.
-    fn remove_corrupt(&mut self, older: Vec<Position>, pause: &mut dyn FnMut(usize) -> bool) {
+    fn remove_corrupt(&mut self, older: Vec<LogId>, pause: &mut dyn FnMut(usize) -> bool) {
         for position in older {
             if let Verdict::Corrupt(cause) = self.read_snapshot(position, pause) {
                 self.warn(cause);
-                if let Err(error) = self.snapshots.remove_to(position.index) {
+                if let Err(error) = self.snapshots.remove_up_to(position.index) {
                     self.warn(format!("cannot delete a corrupt older snapshot: {error}"));
                 }
             }
         }
     }
 
-    fn read_snapshot(&self, position: Position, pause: &mut dyn FnMut(usize) -> bool) -> Verdict {
+    fn read_snapshot(&self, position: LogId, pause: &mut dyn FnMut(usize) -> bool) -> Verdict {
         let mut stream = match self.snapshots.open(position) {
             Ok(stream) => stream,
             Err(StorageError::Corrupt(cause)) => return Verdict::Corrupt(cause.to_string()),
@@ -166,7 +166,7 @@ impl Scrubber {
     }
 
     /// Returns the positions of the snapshots, oldest first.
-    fn positions(&self) -> Vec<Position> {
+    fn positions(&self) -> Vec<LogId> {
         let mut positions = self.snapshots.positions();
         positions.sort_by_key(|position| position.index);
         positions

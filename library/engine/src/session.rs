@@ -25,16 +25,16 @@ use little_raft_core::codec_struct;
 /// # use little_raft::request::ProposeOptions;
 /// # let replica = leader()?;
 /// let mut session = replica.register_session().wait()?;
-/// let once = session.once();
+/// let request_id = session.next_request_id();
 /// let total = loop {
-///     match replica.propose_with(1, ProposeOptions::new().once(once)).wait() {
+///     match replica.propose_with(1, ProposeOptions::new().request_id(request_id)).wait() {
 ///         Ok(committed) => break committed.response,
 ///         // The retry has the same key, so the command cannot be applied twice.
 ///         Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
 ///         Err(error) => return Err(error.into()),
 ///     }
 /// };
-/// session.settle(once);
+/// session.acknowledge(request_id);
 /// assert_eq!(total, 1);
 /// # Ok(())
 /// # }
@@ -64,11 +64,11 @@ impl Session {
 
     /// Returns the key for a new command. Use the same key for every attempt of that command, and
     /// never for a different command.
-    pub fn once(&mut self) -> Once {
+    pub fn next_request_id(&mut self) -> RequestId {
         let number = self.next;
         self.next += 1;
         self.open.insert(number);
-        Once {
+        RequestId {
             session: self.id,
             number,
             settled: *self
@@ -78,7 +78,7 @@ impl Session {
         }
     }
 
-    /// Returns the number of commands that are not [settled](Self::settle).
+    /// Returns the number of commands that are not [acknowledged](Self::acknowledge).
     #[doc(hidden)]
     pub fn open_count(&self) -> usize {
         self.open.len()
@@ -86,9 +86,9 @@ impl Session {
 
     /// Marks a command as finished, so that the cluster can discard its response. Don't retry the
     /// command afterwards. A key from another session is ignored.
-    pub fn settle(&mut self, once: Once) {
-        if once.session == self.id {
-            self.open.remove(&once.number);
+    pub fn acknowledge(&mut self, request_id: RequestId) {
+        if request_id.session == self.id {
+            self.open.remove(&request_id.number);
         }
     }
 }
@@ -96,7 +96,7 @@ impl Session {
 /// The key of one command in a [`Session`]. Store it with the command if you need to retry after
 /// your own process restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub struct Once {
+pub struct RequestId {
     /// The session's id.
     pub session: u64,
     /// The command's sequence number in the session.
@@ -106,5 +106,5 @@ pub struct Once {
 }
 
 codec_struct! {
-    Once { session, number, settled }
+    RequestId { session, number, settled }
 }

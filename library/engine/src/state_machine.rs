@@ -115,25 +115,25 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     ///         self.0.insert(holder, context.time + Duration::from_secs(10));
     ///     }
     ///
-    ///     fn wake_at(&self) -> Option<SystemTime> {
+    ///     fn next_deadline(&self) -> Option<SystemTime> {
     ///         self.0.values().min().copied()
     ///     }
     ///
-    ///     fn wake(&mut self, context: &Context) {
+    ///     fn on_timer(&mut self, context: &Context) {
     ///         self.0.retain(|_, expiry| *expiry > context.time);
     ///     }
     /// }
     /// ```
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         None
     }
 
-    /// Handles the timer, once [`Context::time`] has reached [`wake_at`](Self::wake_at).
+    /// Handles the timer, once [`Context::time`] has reached [`next_deadline`](Self::next_deadline).
     ///
     /// This method runs at the same log index on every replica, and must follow the same rules as
     /// [`apply`](Self::apply). If an operator skips a call that panics, the timer no longer fires
-    /// for that value of `wake_at`, until the cluster reaches a higher [`VERSION`](Self::VERSION).
-    fn wake(&mut self, context: &Context) {
+    /// for that value of `next_deadline`, until the cluster reaches a higher [`VERSION`](Self::VERSION).
+    fn on_timer(&mut self, context: &Context) {
         let _ = context;
     }
 
@@ -150,7 +150,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     ///
     /// Only the leader is queried, so the answer may depend on data that is not replicated. A
     /// panic fails only the query.
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         let _ = query;
         Bytes::new()
     }
@@ -228,20 +228,20 @@ impl<M: StateMachine> raw::RawStateMachine for M {
         <M as StateMachine>::min_version(command)
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
-        StateMachine::wake_at(self)
+    fn next_deadline(&self) -> Option<SystemTime> {
+        StateMachine::next_deadline(self)
     }
 
-    fn wake(&mut self, context: &Context) {
-        StateMachine::wake(self, context);
+    fn on_timer(&mut self, context: &Context) {
+        StateMachine::on_timer(self, context);
     }
 
     fn digest(&self) -> Option<u64> {
         StateMachine::digest(self)
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
-        StateMachine::answer(self, query)
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        StateMachine::handle_query(self, query)
     }
 }
 

@@ -3,11 +3,10 @@
 use std::io::{self, Read, Seek, Write as _};
 use std::sync::Arc;
 
-use little_raft_core::Position;
+use little_raft_core::LogId;
+pub use little_raft_core::{Entry, EntryKind, HardState, Identity, Restored, SnapshotMeta, Write};
 
 use crate::error::StorageError;
-
-pub use little_raft_core::{Entry, EntryKind, HardState, Identity, Restored, SnapshotMeta, Write};
 
 /// The storage backend of a replica.
 ///
@@ -96,13 +95,13 @@ pub struct Space {
 /// Reads log entries concurrently with appends.
 pub trait LogReader: Send + Sync + 'static {
     /// Returns the entries `first..=last`, or a non-empty prefix of them if they exceed
-    /// `bytes_max`.
+    /// `max_bytes`.
     ///
     /// # Errors
     ///
     /// Returns [`StorageError::Compacted`] if `first` has been compacted, and another error if the
     /// entries cannot be read.
-    fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError>;
+    fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
 
     /// Returns the free space on the log's disk in bytes, or `None` if it is unknown. At most half
     /// of the free space is used to retain entries for followers. This method is called after each
@@ -154,11 +153,11 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the snapshot does not exist or cannot be read.
-    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError>;
+    fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError>;
 
     /// Returns the positions of the stored snapshots, for periodic corruption checks. The default
     /// implementation returns none.
-    fn positions(&self) -> Vec<Position> {
+    fn positions(&self) -> Vec<LogId> {
         Vec::new()
     }
 
@@ -168,7 +167,7 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if a snapshot cannot be removed.
-    fn remove_to(&self, index: u64) -> Result<(), StorageError>;
+    fn remove_up_to(&self, index: u64) -> Result<(), StorageError>;
 }
 
 /// A partially received snapshot.

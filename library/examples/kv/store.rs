@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
 use little_raft::Context;
-use little_raft::raw::{self, Durable, Encoding, LibraryState, Position};
+use little_raft::raw::{self, Durable, Encoding, LibraryState, LogId};
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
 };
@@ -18,7 +18,7 @@ pub struct Store {
     /// The changes since the last commit. It is declared first, so that it is dropped first.
     transaction: Option<WriteTransaction>,
     database: Database,
-    committed: (Position, LibraryState),
+    committed: (LogId, LibraryState),
 }
 
 /// A consistent view of the store, which any thread can read while commands are applied.
@@ -33,7 +33,7 @@ impl Store {
         let committed = table.get(()).map_err(failed)?.map(|stored| {
             let (index, term, library) = stored.value();
             (
-                Position::new(index, term),
+                LogId::new(index, term),
                 LibraryState(library.to_vec().into()),
             )
         });
@@ -109,7 +109,7 @@ impl raw::RawStateMachine for Store {
 }
 
 impl raw::DurableStateMachine for Store {
-    fn commit(&mut self, id: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, id: LogId, library: &LibraryState) -> io::Result<()> {
         let transaction = self.take_transaction()?;
         let mut table = transaction.open_table(RAFT).map_err(failed)?;
         table
@@ -121,7 +121,7 @@ impl raw::DurableStateMachine for Store {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.committed.clone()
     }
 }

@@ -12,7 +12,7 @@ use axum::routing::post;
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use little_raft::Cluster;
-use little_raft::cluster::{Class, Codec, Inbox, Message, Reply};
+use little_raft::cluster::{Codec, Inbox, Message, MessageClass, Reply};
 use tokio::sync::{mpsc, oneshot};
 
 const MESSAGE_BYTES: usize = 2 << 20;
@@ -23,7 +23,7 @@ pub struct Http {
     runtime: tokio::runtime::Handle,
     client: Client<HttpConnector, Body>,
     /// Each class has its own queue, so that a snapshot does not delay heartbeats.
-    queues: Mutex<BTreeMap<(String, Class), mpsc::Sender<Message>>>,
+    queues: Mutex<BTreeMap<(String, MessageClass), mpsc::Sender<Message>>>,
     routes: Option<oneshot::Sender<axum::Router>>,
 }
 

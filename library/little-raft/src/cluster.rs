@@ -1,6 +1,6 @@
 //! Cluster membership and transports.
 
-pub use little_raft_core::message::Class;
+pub use little_raft_core::message::MessageClass;
 pub use little_raft_core::{Codec, Member, Membership, Message, ReplicaId, Role};
 
 pub use crate::builder::initial_member::InitialMember;

@@ -5,6 +5,6 @@ pub use little_raft_core::Timing;
 pub use little_raft_net::Certificates;
 #[cfg(feature = "net")]
 pub use little_raft_net::Tls;
-pub use little_raft_node::HealingOptions;
+pub use little_raft_node::RepairOptions;
 
 pub use crate::options::{BootstrapOptions, Options};

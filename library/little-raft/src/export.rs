@@ -3,7 +3,7 @@
 
 use std::io;
 
-use little_raft_core::{Entry, Position};
+use little_raft_core::{Entry, LogId};
 use little_raft_engine::FullSnapshot;
 use little_raft_engine::error::ReadError;
 use little_raft_engine::pending::Pending;
@@ -15,7 +15,7 @@ use crate::replica::Replica;
 #[derive(Debug)]
 pub struct ExportedSnapshot<V> {
     /// The last entry that the snapshot covers.
-    pub position: Position,
+    pub position: LogId,
     full: FullSnapshot<V>,
 }
 
@@ -39,14 +39,14 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    /// Returns about `bytes_max` bytes of applied entries, starting at index `first`. The result
+    /// Returns about `max_bytes` bytes of applied entries, starting at index `first`. The result
     /// may be empty.
     ///
     /// # Errors
     /// Returns an error if the first entry has been compacted, the log cannot be read, or the
     /// replica has stopped.
-    pub fn export_entries(&self, first: u64, bytes_max: usize) -> Pending<Vec<Entry>, ReadError> {
+    pub fn export_entries(&self, first: u64, max_bytes: usize) -> Pending<Vec<Entry>, ReadError> {
         self.runtime()
-            .applied_entries(first, bytes_max, |_, entries| entries)
+            .applied_entries(first, max_bytes, |_, entries| entries)
     }
 }

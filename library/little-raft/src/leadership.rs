@@ -83,7 +83,7 @@ impl<M: RawStateMachine> Leadership<M> {
     /// applied after a command that a later leader has appended.
     ///
     /// # Errors
-    /// Returns [`ProposeError::OtherTerm`] if another leader has been elected. Otherwise, the
+    /// Returns [`ProposeError::TermMismatch`] if another leader has been elected. Otherwise, the
     /// errors are the same as for [`Replica::propose`].
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         let options = ProposeOptions::new().in_term(self.term);

@@ -47,7 +47,7 @@
 //! |---|---|
 //! | Run a task only on the leader | [`Replica::leadership`] |
 //! | Follow the committed commands | [`Replica::subscribe`] |
-//! | Set a timer | [`StateMachine::wake_at`] |
+//! | Set a timer | [`StateMachine::next_deadline`] |
 //! | Upgrade without downtime | [`StateMachine::VERSION`], [`StateMachine::min_version`] |
 //! | Retry after an unknown outcome | [`request::Session`] |
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |

@@ -26,8 +26,8 @@ const METADATA_BYTES_MAX: usize = 4 << 10;
 #[must_use = "a change does nothing until it is passed to `change_members`"]
 pub struct MemberChange {
     pub(crate) changes: Vec<Change>,
-    pub(crate) expecting: Option<u64>,
-    pub(crate) within: Duration,
+    pub(crate) if_version: Option<u64>,
+    pub(crate) timeout: Duration,
     pub(crate) awaits_voters: bool,
 }
 
@@ -42,8 +42,8 @@ impl MemberChange {
     pub fn new() -> Self {
         Self {
             changes: Vec::new(),
-            expecting: None,
-            within: Duration::from_secs(60),
+            if_version: None,
+            timeout: Duration::from_secs(60),
             awaits_voters: true,
         }
     }
@@ -95,7 +95,7 @@ impl MemberChange {
     }
 
     /// Promotes a learner to voter once it has caught up. If the timeout expires first, it remains
-    /// a learner. With [`once_committed`](Self::once_committed), a lagging learner is rejected
+    /// a learner. With [`no_wait_for_promotion`](Self::no_wait_for_promotion), a lagging learner is rejected
     /// immediately.
     pub fn promote(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::SetRole(id.into(), Role::Voter))
@@ -150,19 +150,19 @@ impl MemberChange {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
     /// # replica.propose(1).wait()?;
     /// let outdated = replica.status().members_version - 1;
-    /// let change = MemberChange::new().remove(3).expecting(outdated);
+    /// let change = MemberChange::new().remove(3).if_version(outdated);
     /// assert!(replica.change_members(change).wait().is_err());
     /// # Ok(())
     /// # }
     /// ```
-    pub fn expecting(mut self, version: u64) -> Self {
-        self.expecting = Some(version);
+    pub fn if_version(mut self, version: u64) -> Self {
+        self.if_version = Some(version);
         self
     }
 
     /// Sets the timeout of the change. Defaults to one minute.
-    pub fn within(mut self, time: Duration) -> Self {
-        self.within = time;
+    pub fn timeout(mut self, time: Duration) -> Self {
+        self.timeout = time;
         self
     }
 
@@ -173,13 +173,13 @@ impl MemberChange {
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let [replica, _second, _third] = three(&MemoryCluster::new());
-    /// let change = MemberChange::new().add(4, "10.0.0.4:7001").once_committed();
+    /// let change = MemberChange::new().add(4, "10.0.0.4:7001").no_wait_for_promotion();
     /// let membership = replica.change_members(change).wait()?;
     /// assert!(!membership.is_voter(ReplicaId(4))); // still a learner
     /// # Ok(())
     /// # }
     /// ```
-    pub fn once_committed(mut self) -> Self {
+    pub fn no_wait_for_promotion(mut self) -> Self {
         self.awaits_voters = false;
         self
     }
@@ -189,8 +189,8 @@ impl MemberChange {
     pub(crate) fn to_join(joiner: Member) -> Self {
         let change = Self::new().with(Change::Add(joiner));
         change
-            .within(little_raft_engine::JOIN_TIMEOUT)
-            .once_committed()
+            .timeout(little_raft_engine::JOIN_TIMEOUT)
+            .no_wait_for_promotion()
     }
 
     /// Checks the change for errors that can be detected without contacting the leader. If
@@ -205,8 +205,8 @@ impl MemberChange {
                     return Err(MembersError::ZeroId);
                 }
                 Change::SetMetadata(_, data) if data.len() > METADATA_BYTES_MAX => {
-                    let (bytes, bytes_max) = (data.len(), METADATA_BYTES_MAX);
-                    return Err(MembersError::TooLarge { bytes, bytes_max });
+                    let (bytes, max_bytes) = (data.len(), METADATA_BYTES_MAX);
+                    return Err(MembersError::TooLarge { bytes, max_bytes });
                 }
                 Change::Add(Member { address, .. }) | Change::SetAddress(_, address) => address,
                 _ => continue,

@@ -87,12 +87,12 @@ impl Default for Options {
             snapshot_rate: engine.snapshot_rate,
             retained_entries: None,
             retained_bytes: None,
-            catch_up_bytes: engine.held_bytes_max,
-            uncommitted_bytes: engine.proposals_bytes_max,
+            catch_up_bytes: engine.max_held_bytes,
+            uncommitted_bytes: engine.max_proposal_bytes,
             cache_bytes: 32 << 20,
             segment_bytes: None,
             digest_interval: engine.digest_interval,
-            max_cluster_version: engine.version_max,
+            max_cluster_version: engine.max_version,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
             #[cfg(feature = "recorder")]
@@ -111,13 +111,13 @@ impl Options {
     ) {
         let drift = self.clock_drift;
         raft.leases = self.lease_duration.map(|longest| Leases { longest, drift });
-        raft.uncommitted_bytes_max = self.uncommitted_bytes;
-        raft.cache_bytes_max = self.cache_bytes;
+        raft.max_uncommitted_bytes = self.uncommitted_bytes;
+        raft.max_cache_bytes = self.cache_bytes;
         engine.timeout = self.timeout;
-        engine.version_max = self.max_cluster_version;
-        engine.held_bytes_max = self.catch_up_bytes;
+        engine.max_version = self.max_cluster_version;
+        engine.max_held_bytes = self.catch_up_bytes;
         engine.snapshot_rate = self.snapshot_rate;
-        engine.proposals_bytes_max = self.uncommitted_bytes;
+        engine.max_proposal_bytes = self.uncommitted_bytes;
         engine.digest_interval = self.digest_interval;
         if self.retained_entries.or(self.retained_bytes).is_some() {
             engine.keeps_tail_before_snapshots = true;

@@ -5,7 +5,7 @@
 //! is stored on disk.
 
 pub use bytes::Bytes;
-pub use little_raft_core::{LeaderQuery, Position};
+pub use little_raft_core::{LeaderQuery, LogId};
 pub use little_raft_engine::encoding::Encoding;
 pub use little_raft_engine::raw::{
     Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager, fatal,

@@ -29,7 +29,7 @@ const QUERY_BYTES_MAX: usize = 16 << 10;
 /// A handle to a running replica of the state machine `M`.
 ///
 /// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
-/// [repair](crate::Builder::healing).
+/// [repair](crate::Builder::repair).
 ///
 /// The replica stops when [`stop`](Self::stop) is called or the last handle is dropped. Dropping
 /// does not wait for the shutdown to complete. Call `stop` and wait for it before you reuse the
@@ -42,7 +42,7 @@ pub struct Replica<M: RawStateMachine> {
 /// The result of a stale read, with information about its freshness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
-pub struct Stale<T> {
+pub struct StaleRead<T> {
     /// The value that the closure returned.
     pub value: T,
     /// The applied index of the state machine at the time of the read.
@@ -50,12 +50,12 @@ pub struct Stale<T> {
     /// The time since the replica was last in contact with the cluster, measured when the read
     /// started. Writes that were acknowledged during this time may be missing. It is
     /// [`Duration::MAX`] if there has been no contact since startup.
-    pub out_of_contact: Duration,
+    pub since_last_contact: Duration,
 }
 
 struct Handle<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
-    command_bytes_max: usize,
+    max_command_bytes: usize,
     /// Whether addresses must have the form `host:port`.
     has_hosts: bool,
     query_handler: Option<QueryHandler<M>>,
@@ -101,7 +101,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// use little_raft::request::ProposeOptions;
     ///
-    /// let options = ProposeOptions::new().within(Duration::from_secs(30));
+    /// let options = ProposeOptions::new().timeout(Duration::from_secs(30));
     /// let committed = replica.propose_with(1, options).wait()?;
     /// println!("counted to {} at index {}", committed.response, committed.index);
     /// # Ok(())
@@ -158,22 +158,22 @@ impl<M: RawStateMachine> Replica<M> {
         waiter: Waiter<M::Response>,
         stopwatch: Option<Stopwatch>,
     ) {
-        let (kind, payload) = match options.once {
+        let (kind, payload) = match options.request_id {
             Some(_) if M::RESPONSE_ENCODING.is_none() => {
                 return waiter.fail(ProposeError::NoSessions);
             }
-            Some(once) => (
+            Some(request_id) => (
                 EntryKind::Session,
-                SessionCommand::Once(once, command.bytes).to_bytes(),
+                SessionCommand::RequestId(request_id, command.bytes).to_bytes(),
             ),
             None => (EntryKind::Command, command.bytes),
         };
-        let (bytes, bytes_max) = (payload.len(), self.handle.command_bytes_max);
-        if bytes > bytes_max {
-            return waiter.fail(ProposeError::TooLarge { bytes, bytes_max });
+        let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
+        if bytes > max_bytes {
+            return waiter.fail(ProposeError::TooLarge { bytes, max_bytes });
         }
         let mut proposal = Submission::new(kind, payload, waiter);
-        (proposal.term, proposal.within) = (options.term, options.within);
+        (proposal.term, proposal.timeout) = (options.term, options.timeout);
         (proposal.stopwatch, proposal.min_version) = (stopwatch, command.min_version);
         self.runtime().input(EngineInput::Propose(proposal));
     }
@@ -281,27 +281,27 @@ impl<M: RawStateMachine> Replica<M> {
     /// # let replica = leader()?;
     /// let stale = replica.read_stale(|counter| counter.0).wait()?;
     /// println!("{} at index {}", stale.value, stale.applied);
-    /// println!("last contact with the cluster: {:?} ago", stale.out_of_contact);
+    /// println!("last contact with the cluster: {:?} ago", stale.since_last_contact);
     /// # Ok(())
     /// # }
     /// ```
     pub fn read_stale<T: Send + 'static>(
         &self,
         f: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Pending<Stale<T>, ReadError> {
+    ) -> Pending<StaleRead<T>, ReadError> {
         let (answer, pending) = Responder::new();
-        let out_of_contact = self.runtime().status.out_of_contact();
-        let read_fn = move |machine: &M, applied| Stale {
+        let since_last_contact = self.runtime().status.since_last_contact();
+        let read_fn = move |machine: &M, applied| StaleRead {
             value: f(machine),
             applied,
-            out_of_contact,
+            since_last_contact,
         };
         let task = Box::new(ClosureRead { read_fn, answer });
         self.runtime().apply_work(ApplyWork::Read(task));
         pending
     }
 
-    /// Sends a query to the leader's [`answer`](crate::StateMachine::answer) method, bypassing the
+    /// Sends a query to the leader's [`answer`](crate::StateMachine::handle_query) method, bypassing the
     /// log. Use it for data that only the leader has, and that may be lost in a failover.
     ///
     /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
@@ -321,7 +321,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// #   type Response = ();
     /// #   fn apply(&mut self, (): (), _: &Context) {}
     ///     // ...
-    ///     fn answer(&self, query: &LeaderQuery) -> Bytes {
+    ///     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
     ///         format!("term {}", query.term).into()
     ///     }
     /// }
@@ -339,9 +339,9 @@ impl<M: RawStateMachine> Replica<M> {
     pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Responder::new();
         let query = query.into();
-        let (bytes, bytes_max) = (query.len(), QUERY_BYTES_MAX);
-        if bytes > bytes_max {
-            answer.send(Err(ReadError::TooLong { bytes, bytes_max }))
+        let (bytes, max_bytes) = (query.len(), QUERY_BYTES_MAX);
+        if bytes > max_bytes {
+            answer.send(Err(ReadError::TooLarge { bytes, max_bytes }))
         } else {
             self.runtime().input(EngineInput::Query(query, answer))
         }
@@ -377,7 +377,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Resolves once the replica has found its cluster and opened its storage, or has begun a
-    /// [repair](crate::Builder::healing) that must wait for other members. It may have no leader yet.
+    /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader yet.
     ///
     /// Until then, the [status](Self::status) has no cluster id and no members. Requests are queued,
     /// and their timeouts start afterward.
@@ -480,14 +480,14 @@ impl<M: RawStateMachine> Replica<M> {
         }
         let MemberChange {
             changes,
-            expecting,
-            within,
+            if_version,
+            timeout,
             awaits_voters,
         } = change;
         let request = ChangeRequest {
             changes,
-            expecting,
-            within,
+            if_version,
+            timeout,
             awaits_voters,
             answer,
         };
@@ -548,8 +548,8 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Returns the size limit of an encoded command, in bytes.
-    pub(crate) fn command_bytes_max(&self) -> usize {
-        self.handle.command_bytes_max
+    pub(crate) fn max_command_bytes(&self) -> usize {
+        self.handle.max_command_bytes
     }
 
     pub(crate) fn query_handler(&self) -> Option<QueryHandler<M>> {
@@ -562,14 +562,14 @@ impl<M: RawStateMachine> Replica<M> {
 
     pub(crate) fn new(
         runtime: Arc<Runtime<M>>,
-        command_bytes_max: usize,
+        max_command_bytes: usize,
         has_hosts: bool,
         query_handler: Option<QueryHandler<M>>,
     ) -> Self {
         Self {
             handle: Arc::new(Handle {
                 runtime,
-                command_bytes_max,
+                max_command_bytes,
                 has_hosts,
                 query_handler,
             }),

@@ -1,9 +1,9 @@
 //! The options and results of requests to a [`Replica`](crate::Replica).
 
 pub use little_raft_engine::proposal::{Committed, ProposeOptions};
-pub use little_raft_engine::session::{Once, Session};
+pub use little_raft_engine::session::{RequestId, Session};
 pub use little_raft_engine::stopwatch::Stopwatch;
 
 pub use crate::leadership::Leadership;
-pub use crate::replica::Stale;
-pub use crate::subscription::{LogItem, Subscription};
+pub use crate::replica::StaleRead;
+pub use crate::subscription::{CommittedCommand, Subscription};

@@ -14,7 +14,7 @@ use little_raft_engine::context::from_unix_nanos;
 use little_raft_engine::error::{ReadError, StorageError};
 use little_raft_engine::pending::{Pending, block_on};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::session::Once;
+use little_raft_engine::session::RequestId;
 
 use crate::replica::Replica;
 use crate::runtime::Entries;
@@ -51,7 +51,7 @@ impl<M: RawStateMachine> Replica<M> {
 /// A committed command, as delivered by a [`Subscription`].
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
-pub struct LogItem<C> {
+pub struct CommittedCommand<C> {
     /// The command's log index. Indices are not contiguous, because the log also contains internal
     /// entries.
     pub index: u64,
@@ -66,7 +66,7 @@ pub struct LogItem<C> {
     /// with a given `session` and `number`. A command from an expired session is not applied. Such
     /// a command is delivered only if it precedes the snapshot or durable state that this replica
     /// started from.
-    pub once: Option<Once>,
+    pub request_id: Option<RequestId>,
 }
 
 /// A stream of committed commands, returned by [`Replica::subscribe`].
@@ -101,7 +101,7 @@ impl<M: RawStateMachine> Subscription<M> {
     /// read the state with [`Replica::read_stale`] and subscribe again after its applied index.
     /// Returns [`ReadError::Stopped`] if the replica has stopped. After any other error, you can
     /// call this method again.
-    pub async fn recv(&mut self) -> Result<LogItem<M::Command>, ReadError> {
+    pub async fn recv(&mut self) -> Result<CommittedCommand<M::Command>, ReadError> {
         std::future::poll_fn(|context| self.poll_recv(context)).await
     }
 
@@ -112,14 +112,14 @@ impl<M: RawStateMachine> Subscription<M> {
     ///
     /// # Panics
     /// Panics if called from a state machine or a read closure, where it would deadlock.
-    pub fn blocking_recv(&mut self) -> Result<LogItem<M::Command>, ReadError> {
+    pub fn blocking_recv(&mut self) -> Result<CommittedCommand<M::Command>, ReadError> {
         block_on(self.recv())
     }
 
     fn poll_recv(
         &mut self,
         context: &mut Context<'_>,
-    ) -> Poll<Result<LogItem<M::Command>, ReadError>> {
+    ) -> Poll<Result<CommittedCommand<M::Command>, ReadError>> {
         loop {
             while let Some(entry) = self.buffer.get(self.delivered) {
                 self.delivered += 1;
@@ -143,32 +143,34 @@ impl<M: RawStateMachine> Subscription<M> {
 }
 
 /// Returns the command in `entry`, or `None` for an internal entry.
-fn decode<M: RawStateMachine>(entry: Entry) -> Option<Result<LogItem<M::Command>, ReadError>> {
+fn decode<M: RawStateMachine>(
+    entry: Entry,
+) -> Option<Result<CommittedCommand<M::Command>, ReadError>> {
     let index = entry.position.index;
     let undecodable = |error: &dyn fmt::Display| {
         let message = format!("cannot decode the command at index {index}: {error}");
         ReadError::Storage(StorageError::fatal(message))
     };
-    let (once, payload): (_, Bytes) = match entry.kind {
+    let (request_id, payload): (_, Bytes) = match entry.kind {
         EntryKind::Command => (None, entry.payload),
         EntryKind::Session => match SessionCommand::from_bytes(entry.payload) {
-            Ok(SessionCommand::Once(once, payload)) => (Some(once), payload),
+            Ok(SessionCommand::RequestId(request_id, payload)) => (Some(request_id), payload),
             Ok(SessionCommand::Register | SessionCommand::Close(_)) => return None,
             Err(error) => return Some(Err(undecodable(&error))),
         },
         _ => return None,
     };
     let command = (M::COMMAND_ENCODING.decode)(&payload).map_err(|error| undecodable(&error));
-    Some(command.map(|command| LogItem {
+    Some(command.map(|command| CommittedCommand {
         index,
         time: from_unix_nanos(entry.time),
         command,
-        once,
+        request_id,
     }))
 }
 
 impl<M: RawStateMachine> Stream for Subscription<M> {
-    type Item = Result<LogItem<M::Command>, ReadError>;
+    type Item = Result<CommittedCommand<M::Command>, ReadError>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.has_ended {

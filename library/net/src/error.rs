@@ -1,5 +1,4 @@
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use little_raft_core::DecodeError;
 
@@ -67,7 +66,7 @@ impl fmt::Display for Rejection {
 pub enum Reason {
     /// The remote side uses a different wire version.
     #[error("it uses wire version {theirs}, but this replica uses {ours}; run matching releases")]
-    OtherVersion {
+    VersionMismatch {
         /// The version of this replica.
         ours: u16,
         /// The version of the remote side.
@@ -87,7 +86,7 @@ pub enum Reason {
     Unfinished,
     /// A frame is corrupt.
     #[error("corrupt frame: {0}")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     /// The message in a frame cannot be decoded.
     #[error("cannot decode message: {0}")]
     Undecodable(DecodeError),

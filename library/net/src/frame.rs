@@ -120,7 +120,7 @@ impl Frames {
         raw.copy_from_slice(&bytes[..8]);
         let length = bytes.get_u32_le() as usize;
         if raw[4..] != [FRAME_VERSION, 0, 0, 0] {
-            return Err(End::Fault(Reason::Damaged("unknown frame version")));
+            return Err(End::Fault(Reason::Corrupt("unknown frame version")));
         }
         if length > self.limit {
             return Err(End::Fault(Reason::TooBig {
@@ -169,7 +169,7 @@ impl Frames {
         if checksum(&header.raw, &payload) == header.checksum {
             Ok(payload)
         } else {
-            Err(End::Fault(Reason::Damaged("checksum mismatch")))
+            Err(End::Fault(Reason::Corrupt("checksum mismatch")))
         }
     }
 

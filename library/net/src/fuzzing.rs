@@ -5,7 +5,7 @@ use std::io::Read;
 
 use bytes::Bytes;
 use little_raft_core::Message;
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{
@@ -39,7 +39,7 @@ pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, R
 pub fn greeting(endpoint: u64) -> Bytes {
     Greeting {
         endpoint,
-        purpose: Purpose::Carry(Class::Urgent),
+        purpose: Purpose::Carry(MessageClass::Urgent),
     }
     .encode()
 }

@@ -2,7 +2,7 @@
 //! specifies their format.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::Reason;
 
@@ -35,7 +35,7 @@ pub(crate) struct Greeting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// The connection carries messages of this class.
-    Carry(Class),
+    Carry(MessageClass),
     /// The connection carries requests and their responses.
     Call,
 }
@@ -50,9 +50,9 @@ impl Purpose {
 
     fn of_code(code: u8) -> Option<Self> {
         Some(match code {
-            0 => Self::Carry(Class::Urgent),
-            1 => Self::Carry(Class::Bulk),
-            2 => Self::Carry(Class::Snapshot),
+            0 => Self::Carry(MessageClass::Urgent),
+            1 => Self::Carry(MessageClass::Bulk),
+            2 => Self::Carry(MessageClass::Snapshot),
             3 => Self::Call,
             _ => return None,
         })
@@ -119,7 +119,7 @@ pub(crate) fn check_version(theirs: u16) -> Result<(), Reason> {
     if theirs == WIRE_VERSION {
         Ok(())
     } else {
-        Err(Reason::OtherVersion {
+        Err(Reason::VersionMismatch {
             ours: WIRE_VERSION,
             theirs,
         })
@@ -144,7 +144,7 @@ pub(crate) fn check_body(head: [u8; HEAD_BYTES], mut rest: Vec<u8>) -> Result<By
         .ok_or(Reason::Foreign)?;
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), &rest[..body]);
     if rest[body..] != checksum.to_le_bytes() {
-        return Err(Reason::Damaged("checksum mismatch in the handshake"));
+        return Err(Reason::Corrupt("checksum mismatch in the handshake"));
     }
     rest.truncate(body);
     Ok(Bytes::from(rest))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::hello::EndpointId;
 use crate::shared::lock;
@@ -21,7 +21,7 @@ struct Connection {
     /// Whether the greeting has been received.
     has_greeted: bool,
     /// The peer and message class, if this is a peer connection.
-    sender: Option<(EndpointId, Class)>,
+    sender: Option<(EndpointId, MessageClass)>,
     /// Whether the connection has carried a message.
     is_used: bool,
     /// When a connection for requests sent its last response, unless it has a new request.
@@ -72,7 +72,7 @@ impl Inbound {
 
     /// Records the greeting of a connection for messages. Above `limit` such connections, closes the
     /// oldest one that has carried no message, which may be this one.
-    pub(crate) fn add_peer(&self, number: u64, sender: (EndpointId, Class), limit: usize) {
+    pub(crate) fn add_peer(&self, number: u64, sender: (EndpointId, MessageClass), limit: usize) {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {
             (connection.sender, connection.has_greeted) = (Some(sender), true);
@@ -109,7 +109,7 @@ impl Inbound {
     pub(crate) fn has_connection_from(&self, peer: EndpointId) -> bool {
         let connections = lock(&self.connections);
         let mut senders = connections.values().filter_map(|one| one.sender);
-        senders.any(|(sender, class)| sender == peer && class != Class::Snapshot)
+        senders.any(|(sender, class)| sender == peer && class != MessageClass::Snapshot)
     }
 
     pub(crate) fn close_all(&self) {

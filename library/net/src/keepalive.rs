@@ -78,7 +78,7 @@ pub(crate) struct Acknowledging<C> {
     next: Instant,
     /// The sum of the read timeouts since the last data, and its limit.
     idle: Duration,
-    idle_max: Duration,
+    max_idle: Duration,
 }
 
 impl<C> Acknowledging<C> {
@@ -89,14 +89,14 @@ impl<C> Acknowledging<C> {
             interval,
             next: Instant::now() + interval,
             idle: Duration::ZERO,
-            idle_max: 3 * options.idle_timeout,
+            max_idle: 3 * options.idle_timeout,
         }
     }
 }
 
 impl<C: Read + Write> Read for Acknowledging<C> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.idle >= self.idle_max {
+        if self.idle >= self.max_idle {
             return Err(ErrorKind::ConnectionAborted.into());
         }
         let read = self.channel.read(buffer);

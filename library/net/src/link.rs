@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::stream::Stream;
 use crate::tls::Session;
@@ -42,7 +42,7 @@ pub(crate) struct Connection {
 #[derive(Debug)]
 pub(crate) struct Link {
     pub address: String,
-    pub class: Class,
+    pub class: MessageClass,
     pub waker: Waker,
     /// Whether the writer thread has been started.
     pub has_writer: AtomicBool,
@@ -80,7 +80,11 @@ pub(crate) struct Signals {
 }
 
 impl Link {
-    pub(crate) fn new(address: &str, class: Class, max_queue_bytes: usize) -> io::Result<Self> {
+    pub(crate) fn new(
+        address: &str,
+        class: MessageClass,
+        max_queue_bytes: usize,
+    ) -> io::Result<Self> {
         Ok(Self {
             address: address.into(),
             class,
@@ -115,7 +119,7 @@ impl Link {
     /// Writes or queues a frame without blocking. Returns the number of dropped frames.
     pub(crate) fn send(&self, mut frame: Frame) -> u64 {
         let mut state = self.state();
-        if self.class == Class::Snapshot {
+        if self.class == MessageClass::Snapshot {
             // Snapshot chunks are large, so they are always left to the writer thread, which may
             // need to be woken.
             if !state.queueing || state.queue.is_empty() {
@@ -304,7 +308,7 @@ mod tests {
     fn partial_frame_is_dropped_on_disconnect() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = std::net::TcpStream::connect(listener.local_addr().unwrap());
-        let link = Link::new("peer", Class::Bulk, usize::MAX);
+        let link = Link::new("peer", MessageClass::Bulk, usize::MAX);
         let link = link.unwrap();
         link.connected(Connection {
             stream: Arc::new(stream.and_then(Stream::new).unwrap()),
@@ -322,7 +326,7 @@ mod tests {
 
     #[test]
     fn new_term_drops_queued_appends() {
-        let link = Link::new("peer", Class::Bulk, 1000).unwrap();
+        let link = Link::new("peer", MessageClass::Bulk, 1000).unwrap();
         link.enter_term(1);
         link.send(frame(400, true));
         link.send(frame(100, false));
@@ -333,7 +337,7 @@ mod tests {
     /// sent.
     #[test]
     fn full_queue_drops_only_appends() {
-        let link = Link::new("peer", Class::Bulk, 1000);
+        let link = Link::new("peer", MessageClass::Bulk, 1000);
         let link = link.unwrap();
         assert_eq!(link.send(frame(400, true)), 0);
         assert_eq!(link.send(frame(100, false)), 0);

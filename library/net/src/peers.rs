@@ -1,12 +1,11 @@
 //! The addresses that this endpoint sends to. Their links are opened on first use, and closed once
 //! they are idle.
 
-use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError};
-use std::thread;
+use std::{io, thread};
 
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::link::Link;
 use crate::shared::{Shared, lock};
@@ -24,7 +23,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn link(&self, class: Class) -> &Arc<Link> {
+    fn link(&self, class: MessageClass) -> &Arc<Link> {
         &self.links[class as usize]
     }
 
@@ -36,7 +35,11 @@ impl Peer {
 impl Shared {
     /// Returns the link for a message. Fails at the limit of peers, or if the system is out of
     /// threads or file descriptors.
-    pub(crate) fn link(self: &Arc<Self>, address: &str, class: Class) -> io::Result<Arc<Link>> {
+    pub(crate) fn link(
+        self: &Arc<Self>,
+        address: &str,
+        class: MessageClass,
+    ) -> io::Result<Arc<Link>> {
         // `stop` also takes this lock, so no thread can start after it has run.
         let peers = self.peers();
         if self.is_stopping() {
@@ -49,7 +52,7 @@ impl Shared {
         };
         peer.idle_sweeps.store(0, Ordering::Relaxed);
         // A new leader must not wait for a connection, whereas most peers never need a snapshot.
-        for class in [Class::Urgent, Class::Bulk, class] {
+        for class in [MessageClass::Urgent, MessageClass::Bulk, class] {
             if !peer.link(class).has_writer.load(Ordering::Relaxed) {
                 self.spawn_writer(peer.link(class))?;
             }
@@ -79,9 +82,9 @@ impl Shared {
         let open = |class| Link::new(address, class, self.options.max_queue_bytes).map(Arc::new);
         let peer = Peer {
             links: [
-                open(Class::Urgent)?,
-                open(Class::Bulk)?,
-                open(Class::Snapshot)?,
+                open(MessageClass::Urgent)?,
+                open(MessageClass::Bulk)?,
+                open(MessageClass::Snapshot)?,
             ],
             idle_sweeps: AtomicU32::new(0),
         };

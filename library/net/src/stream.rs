@@ -119,10 +119,10 @@ impl Stream {
         }
     }
 
-    /// Waits until the socket is ready, or until `timeout` has passed since `began`.
-    fn wait(&self, flags: PollFlags, began: Instant, timeout: Duration) -> io::Result<()> {
+    /// Waits until the socket is ready, or until `timeout` has passed since `started_at`.
+    fn wait(&self, flags: PollFlags, started_at: Instant, timeout: Duration) -> io::Result<()> {
         while !self.is_shut_down.load(Ordering::Acquire) {
-            let left = timeout.saturating_sub(began.elapsed());
+            let left = timeout.saturating_sub(started_at.elapsed());
             if self.poll(flags, left.min(SHUTDOWN_CHECK_INTERVAL))? {
                 return Ok(());
             }
@@ -149,11 +149,11 @@ impl Read for &Stream {
 
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             match self.try_write(&[IoSlice::new(bytes)])? {
                 0 if !bytes.is_empty() => {
-                    self.wait(PollFlags::OUT, began, self.write_timeout.get())?;
+                    self.wait(PollFlags::OUT, started_at, self.write_timeout.get())?;
                 }
                 count => return Ok(count),
             }

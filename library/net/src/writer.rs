@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use little_raft_core::Backoff;
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 use rustix::event::PollFlags;
 
 use crate::dial::dial;
@@ -26,14 +26,14 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
     let mut backoff = Backoff::new(shared.options.min_backoff, max_backoff);
     let mut last_endpoint = None;
     while wait_for_work(link, shared) {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let (error, delay) = match dial(link, shared) {
             Ok((connection, endpoint)) => {
                 let made = Instant::now();
                 last_endpoint = Some(endpoint);
                 // Retransmissions take longer on a link whose handshake was slow.
                 let timeout = shared.options.stall_timeout
-                    + 2 * (made - began).min(shared.options.handshake_timeout);
+                    + 2 * (made - started_at).min(shared.options.handshake_timeout);
                 let served = serve(link, shared, connection, Keepalive::new(timeout));
                 shared.count_dropped(link.disconnected());
                 // A short-lived connection counts as a failure, to avoid a busy loop.
@@ -82,7 +82,7 @@ fn wait_for_work(link: &Link, shared: &Shared) -> bool {
         if signals.stop {
             return false;
         }
-        if link.class != Class::Snapshot || !link.is_idle() {
+        if link.class != MessageClass::Snapshot || !link.is_idle() {
             return true;
         }
         if link.waker.wait(None, None).is_err() {

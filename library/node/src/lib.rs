@@ -35,7 +35,7 @@ pub use lifecycle::{Host, Node, Step};
 pub use peer::{Demotion, PeerReply, SLOW_PROBE};
 pub use random::random;
 pub use repair::{
-    DAMAGED, HealError, Healing, HealingOptions, MemberFile, MemberFileWriter, Peers,
+    CORRUPT_DATA, MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer,
 };
 pub use running::Running;
 pub use skip::{PoisonEntries, SkipMarker, SkipMarkers, SkipStep, TRACE_FILE};

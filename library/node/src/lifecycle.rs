@@ -27,7 +27,9 @@ use little_raft_engine::{Engine, MissingState, StartingReplica, Workers};
 use crate::bootstrap::{Bootstrap, Directory, Stored};
 use crate::corruption::Corruption;
 use crate::peer::{PeerReply, SLOW_PROBE};
-use crate::repair::{HealError, Healing, MemberFile, MemberFileWriter, Peers, PendingRepair, Work};
+use crate::repair::{
+    MemberFile, MemberFileWriter, Peers, PendingRepair, RepairError, Repairer, Work,
+};
 use crate::running::Running;
 use crate::staging::staged;
 use crate::status::SharedStatus;
@@ -86,7 +88,7 @@ pub struct Node<M: RawStateMachine> {
     status: Arc<SharedStatus>,
     backoff: Backoff,
     bootstrap: Bootstrap,
-    healing: Option<Healing>,
+    repairer: Option<Repairer>,
     probe_timeout: Duration,
     /// The errors that were repaired since the storage was last opened. Each kind is repaired only
     /// once, so that a persistent error cannot cause an endless loop.
@@ -118,20 +120,24 @@ pub enum Step {
     Repaired,
     /// The node has stopped, because the repair failed. The second field is the error that the
     /// corruption caused, unless a running engine found it.
-    Abandoned(HealError, Option<StartError>),
+    Abandoned(RepairError, Option<StartError>),
     /// The node has stopped, because of an error that no repair can resolve.
     Failed(StartError),
 }
 
 impl<M: RawStateMachine> Node<M> {
-    /// Returns a node that has not opened anything yet. Without `healing`, corruption stops it.
-    pub fn new(bootstrap: Bootstrap, healing: Option<Healing>, status: Arc<SharedStatus>) -> Self {
+    /// Returns a node that has not opened anything yet. Without `repairer`, corruption stops it.
+    pub fn new(
+        bootstrap: Bootstrap,
+        repairer: Option<Repairer>,
+        status: Arc<SharedStatus>,
+    ) -> Self {
         Self {
             state: State::Opening(None),
             status,
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             bootstrap,
-            healing,
+            repairer,
             probe_timeout: FIRST_PROBE,
             repaired: Vec::new(),
             has_tried_locally: false,
@@ -180,7 +186,7 @@ impl<M: RawStateMachine> Node<M> {
     pub fn stop_engine(&mut self, reason: StopReason) {
         self.status.engine_stopped(reason);
         let state = mem::replace(&mut self.state, State::Stopped);
-        if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.healing.is_some())
+        if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.repairer.is_some())
         {
             self.repair(found);
         }
@@ -206,9 +212,9 @@ impl<M: RawStateMachine> Node<M> {
 
     /// Returns whether the next step may wait for a peer.
     pub fn needs_peers(&self) -> bool {
-        match (&self.state, &self.healing) {
+        match (&self.state, &self.repairer) {
             (State::Discovering(_, _, stored), _) => self.bootstrap.needs_peers(stored),
-            (State::Repairing(_), Some(healing)) => !matches!(healing.member_file(), Ok(None)),
+            (State::Repairing(_), Some(repairer)) => !matches!(repairer.member_file(), Ok(None)),
             _ => false,
         }
     }
@@ -242,16 +248,18 @@ impl<M: RawStateMachine> Node<M> {
         machine: Option<M>,
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
-        self.healing.iter().try_for_each(Healing::check_directory)?;
+        self.repairer
+            .iter()
+            .try_for_each(Repairer::check_directory)?;
         let machine = machine.map_or_else(|| host.create_machine(), Ok);
         let machine = machine.map_err(|error| match error {
             StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),
             error => StartError::Storage(error),
         })?;
         let file = self
-            .healing
+            .repairer
             .as_ref()
-            .map_or(Ok(None), Healing::member_file)?;
+            .map_or(Ok(None), Repairer::member_file)?;
         // Any of the other initial members may still have the data of the existing cluster.
         self.bootstrap.waits_for_all |= file.is_some();
         let storage = host.storage();
@@ -273,14 +281,14 @@ impl<M: RawStateMachine> Node<M> {
         mut stored: Stored,
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
-        let (bootstrap, healing) = (&self.bootstrap, self.healing.as_ref());
+        let (bootstrap, repairer) = (&self.bootstrap, self.repairer.as_ref());
         let imports = bootstrap.may_import();
         if stored.directory == Directory::Empty && host.has_existing_state() && !imports {
             return Err(StartError::ExistingState);
         }
         let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
         let (directory_id, join) = (host.new_directory_id(), || host.join());
-        let expected = bootstrap.identify(&mut stored, &peers, healing, directory_id, join)?;
+        let expected = bootstrap.identify(&mut stored, &peers, repairer, directory_id, join)?;
         let replica =
             match StartingReplica::open_with(storage, &expected, &mut machine, host.now(), imports)
             {
@@ -314,8 +322,8 @@ impl<M: RawStateMachine> Node<M> {
             ..bootstrap.config(identity)
         };
         let members = bootstrap.first_contacts(identity, is_recovered);
-        let healing = self.healing.clone();
-        let member_file = healing.map(|it| MemberFileWriter::new(it, identity.clone(), file));
+        let repairer = self.repairer.clone();
+        let member_file = repairer.map(|it| MemberFileWriter::new(it, identity.clone(), file));
         let (mut engine, mut workers) = host.create_engine(replica, machine, config)?;
         engine.configure_addresses(host.now(), bootstrap.advertised.clone(), &members);
         workers.files.snapshots = staged(workers.snapshots.clone(), workers.applier.machine());
@@ -325,11 +333,11 @@ impl<M: RawStateMachine> Node<M> {
 
         let repair = member_file.as_ref().and_then(MemberFileWriter::last_repair);
         status.engine_started(&engine, &workers.applier, repair.clone());
-        if let Some(repair) = repair.filter(|it| it.ended.is_none()) {
-            status.emit(&Event::Healing(repair));
+        if let Some(repair) = repair.filter(|it| it.finished_at.is_none()) {
+            status.emit(&Event::Repair(repair));
         }
         host.start_workers(workers, member_file)?;
-        let scrub_interval = self.healing.as_ref().map(|it| it.options.scrub_interval);
+        let scrub_interval = self.repairer.as_ref().map(|it| it.options.scrub_interval);
         let peers = bootstrap.foreign_peers.clone();
         let running = Running::new(host.now(), engine, status.clone(), peers, scrub_interval);
         self.state = State::Running(Box::new(running));
@@ -365,15 +373,15 @@ impl<M: RawStateMachine> Node<M> {
 
     /// Returns whether the log was repaired without any peer. This is tried once per start.
     fn repair_log(&mut self, machine: &M, cause: &str) -> bool {
-        let (Some(healing), false) = (
-            &self.healing,
+        let (Some(repairer), false) = (
+            &self.repairer,
             mem::replace(&mut self.has_tried_locally, true),
         ) else {
             return false;
         };
         let (id, outcome) = (
             self.bootstrap.settings.id,
-            healing.drop_corrupt_prefix(machine),
+            repairer.drop_corrupt_prefix(machine),
         );
         match &outcome {
             Ok(true) => {
@@ -386,7 +394,7 @@ impl<M: RawStateMachine> Node<M> {
     }
 
     fn may_repair(&self, error: &StartError) -> bool {
-        self.healing.is_some() && !self.repaired.contains(&discriminant(error))
+        self.repairer.is_some() && !self.repaired.contains(&discriminant(error))
     }
 
     fn begin(&mut self, corruption: Corruption, error: Option<StartError>, work: Work<M>) -> Step {
@@ -407,8 +415,8 @@ impl<M: RawStateMachine> Node<M> {
     }
 
     fn attempt(&mut self, mut repair: PendingRepair<M>, host: &impl Host<M>) -> Step {
-        let healing = self.healing.as_ref().ok_or(HealError::Alone);
-        match healing.and_then(|it| repair.attempt(it, &host.peers(), unix_time(host))) {
+        let repairer = self.repairer.as_ref().ok_or(RepairError::Alone);
+        match repairer.and_then(|it| repair.attempt(it, &host.peers(), unix_time(host))) {
             Ok(()) => {
                 self.state = State::Opening(match repair.work {
                     Work::Fetch(_, machine) => Some(machine),
@@ -416,7 +424,7 @@ impl<M: RawStateMachine> Node<M> {
                 });
                 Step::Repaired
             }
-            Err(HealError::Waiting(reason)) => {
+            Err(RepairError::Waiting(reason)) => {
                 self.publish_waiting(&repair.corruption, reason.clone());
                 self.state = State::Repairing(repair);
                 Step::Waiting(reason, self.backoff.advance())
@@ -428,7 +436,7 @@ impl<M: RawStateMachine> Node<M> {
     fn publish_waiting(&self, corruption: &Corruption, reason: String) {
         if self.status.stop_reason().is_none() {
             // No engine has run, so only the member file describes the cluster.
-            if let Some(Ok(Some(file))) = self.healing.as_ref().map(Healing::member_file) {
+            if let Some(Ok(Some(file))) = self.repairer.as_ref().map(Repairer::member_file) {
                 self.status
                     .set_cluster(file.identity.cluster, &file.members);
             }

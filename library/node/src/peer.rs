@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{InstanceId, Member, Membership, Position, ReplicaId, codec_struct};
+use little_raft_core::{InstanceId, LogId, Member, Membership, ReplicaId, codec_struct};
 
 use crate::status::Status;
 
@@ -58,7 +58,7 @@ pub struct Demotion {
     /// The instance id in the member's member file.
     pub instance: Option<InstanceId>,
     /// The position of the member's last intact log entry.
-    pub last: Position,
+    pub last: LogId,
 }
 
 impl Demotion {

@@ -25,7 +25,7 @@ pub enum SubmitError {
 /// A pool that runs jobs in FIFO order, on threads that are started on demand.
 pub struct Pool {
     name: &'static str,
-    threads_max: usize,
+    max_threads: usize,
     /// The idle time after which a thread exits, so that a pool needs no explicit shutdown.
     idle_timeout: Duration,
     state: Mutex<State>,
@@ -46,10 +46,10 @@ struct State {
 
 impl Pool {
     /// Returns a pool whose threads exit after they have been idle for `idle_timeout`.
-    pub fn new(name: &'static str, threads_max: usize, idle_timeout: Duration) -> Arc<Self> {
+    pub fn new(name: &'static str, max_threads: usize, idle_timeout: Duration) -> Arc<Self> {
         Arc::new(Self {
             name,
-            threads_max,
+            max_threads,
             idle_timeout,
             state: Mutex::default(),
             has_job: Condvar::new(),
@@ -58,8 +58,8 @@ impl Pool {
     }
 
     /// Returns a pool that keeps its threads only during a burst.
-    pub fn on_demand(name: &'static str, threads_max: usize) -> Arc<Self> {
-        Self::new(name, threads_max, Duration::from_millis(20))
+    pub fn on_demand(name: &'static str, max_threads: usize) -> Arc<Self> {
+        Self::new(name, max_threads, Duration::from_millis(20))
     }
 
     /// Queues a job, or drops it if the queue is full or no thread can run it.
@@ -105,7 +105,7 @@ impl Pool {
 
     /// Wakes or starts a thread for the queued jobs. Fails if the pool is left without a thread.
     fn wake(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
-        if state.jobs.len() > state.idle && state.threads < self.threads_max {
+        if state.jobs.len() > state.idle && state.threads < self.max_threads {
             let pool = self.clone();
             let thread = thread::Builder::new().name(self.name.into());
             match thread.spawn(move || pool.work()) {

@@ -41,18 +41,18 @@ const PART_HEAD: usize = 8;
 pub struct RecordFiles {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    bytes_max: u64,
+    max_bytes: u64,
     /// The current file and its length. After an error, this is `None` until the next file starts.
     file: Option<(Arc<dyn DiskFile>, u64)>,
 }
 
 impl RecordFiles {
-    /// Creates a writer that uses about `bytes_max` bytes in the data directory.
-    pub fn new(disk: Arc<dyn Disk>, data_dir: &Path, bytes_max: u64) -> Self {
+    /// Creates a writer that uses about `max_bytes` bytes in the data directory.
+    pub fn new(disk: Arc<dyn Disk>, data_dir: &Path, max_bytes: u64) -> Self {
         Self {
             disk,
             dir: data_dir.join(DIR_NAME),
-            bytes_max,
+            max_bytes,
             file: None,
         }
     }
@@ -93,7 +93,7 @@ impl RecordFiles {
         for name in names.iter().rev() {
             let path = self.dir.join(name);
             bytes += self.disk.open(&path)?.length()?;
-            if bytes > self.bytes_max {
+            if bytes > self.max_bytes {
                 self.disk.remove(&path)?;
             }
         }
@@ -192,8 +192,8 @@ mod tests {
     fn oldest_files_are_deleted_and_corrupt_chunks_are_skipped() {
         let data_dir = std::env::temp_dir().join(format!("record-{}", std::process::id()));
         // Compression makes such small files slightly larger.
-        let bytes_max = 2 * (PACKED.len() + 2 * (PART_HEAD + 1) + 8) as u64;
-        let mut files = RecordFiles::new(Arc::new(RealDisk), &data_dir, bytes_max);
+        let max_bytes = 2 * (PACKED.len() + 2 * (PART_HEAD + 1) + 8) as u64;
+        let mut files = RecordFiles::new(Arc::new(RealDisk), &data_dir, max_bytes);
         for bytes in ["a", "b", "c", "d"] {
             files
                 .keep(&part(true, bytes))

@@ -14,7 +14,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Position, SnapshotMeta};
+use little_raft_core::{Codec, LogId, SnapshotMeta};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::raw::{Kind, RawStateMachine, Stager};
 use little_raft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
@@ -29,7 +29,7 @@ pub fn staged<M: RawStateMachine>(
     files: Arc<dyn SnapshotFiles>,
     machine: &M,
 ) -> Arc<dyn SnapshotFiles> {
-    match M::Kind::stager(machine).filter(|_| M::Kind::durable(machine).is_some()) {
+    match M::Kind::stager(machine).filter(|_| M::Kind::last_persisted(machine).is_some()) {
         Some(stager) => Arc::new(StagedFiles { files, stager }),
         None => files,
     }
@@ -62,16 +62,16 @@ impl SnapshotFiles for StagedFiles {
         }))
     }
 
-    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+    fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError> {
         self.files.open(position)
     }
 
-    fn positions(&self) -> Vec<Position> {
+    fn positions(&self) -> Vec<LogId> {
         self.files.positions()
     }
 
-    fn remove_to(&self, index: u64) -> Result<(), StorageError> {
-        self.files.remove_to(index)
+    fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
+        self.files.remove_up_to(index)
     }
 }
 

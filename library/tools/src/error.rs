@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use little_raft::error::StorageError;
-use little_raft_core::{Position, ReplicaId};
+use little_raft_core::{LogId, ReplicaId};
 use thiserror::Error;
 
 /// An error returned by an inspection, a quorum-loss recovery or a restore.
@@ -59,13 +59,13 @@ pub enum RecoverError {
         "the state machine is at {machine_at}, which does not match this replica's log (after \
          {begins_at}, up to {last}); recover another replica, or restore a backup"
     )]
-    OtherMachine {
+    StateMachineMismatch {
         /// The last position that the state machine has applied.
-        machine_at: Position,
+        machine_at: LogId,
         /// The position after which the log begins.
-        begins_at: Position,
+        begins_at: LogId,
         /// The position of the log's last entry.
-        last: Position,
+        last: LogId,
     },
     /// The target directory of a restore already exists.
     #[error("{} already exists; specify a new directory", dir.display())]

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use little_raft::error::{StartError, StorageError};
 use little_raft::storage::{Identity, Storage};
-use little_raft_node::{Healing, WalStorage};
+use little_raft_node::{Repairer, WalStorage};
 use little_raft_wal::{CorruptDirectory, RealDisk};
 
 use crate::RecoverError;
@@ -23,9 +23,9 @@ pub fn identity(data_dir: &Path) -> Result<Option<Identity>, StorageError> {
 /// # Errors
 /// Fails if the member file shows that the volume is not mounted.
 pub fn former_identity(member_dir: &Path, data_dir: &Path) -> Result<Option<Identity>, StartError> {
-    let mut healing = Healing::new(member_dir);
-    healing.log_dir = data_dir.into();
-    Ok(healing.member_file()?.map(|file| file.identity))
+    let mut repairer = Repairer::new(member_dir);
+    repairer.log_dir = data_dir.into();
+    Ok(repairer.member_file()?.map(|file| file.identity))
 }
 
 /// Deletes the log of a stopped replica if it is empty, so that the directory can be used with

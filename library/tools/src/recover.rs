@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Role,
+    Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Role,
     SnapshotMeta, Vote, Write,
 };
 use little_raft_engine::newest_membership;
@@ -26,7 +26,7 @@ use crate::error::RecoverError;
 #[derive(Clone, Debug)]
 #[must_use = "this does nothing unless it is passed to `recover_cluster`"]
 pub struct Recovery {
-    machine_at: Option<Position>,
+    machine_at: Option<LogId>,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
 }
@@ -42,10 +42,10 @@ impl Recovery {
         }
     }
 
-    /// Sets the [durable position](little_raft::raw::DurableStateMachine::durable) of a durable
+    /// Sets the [durable position](little_raft::raw::DurableStateMachine::last_persisted) of a durable
     /// state machine. The recovery is rejected if the replica could not start with its state
     /// machine at that position.
-    pub fn machine_at(mut self, position: Position) -> Self {
+    pub fn machine_at(mut self, position: LogId) -> Self {
         self.machine_at = Some(position);
         self
     }
@@ -80,11 +80,11 @@ pub struct Survivor {
     /// The highest term that it has seen.
     pub term: u64,
     /// The position of the last entry in its log. Other replicas may have later entries.
-    pub last: Position,
+    pub last: LogId,
     /// The stored commit index. Entries up to `last` may also have been committed.
     pub committed: u64,
     /// The position of its newest snapshot.
-    pub snapshot: Option<Position>,
+    pub snapshot: Option<LogId>,
     /// The latest membership that it has stored.
     pub membership: Membership,
     /// Whether the log ends in a torn write. The write was never acknowledged, and is truncated at
@@ -306,7 +306,7 @@ impl LockedDirectory {
     fn is_alone(&self) -> bool {
         let (membership, id) = (&self.survivor.membership, self.survivor.replica);
         let directory_id = self.log.identity().directory_id;
-        let is_own = |member: &Member| member.may_be(directory_id);
+        let is_own = |member: &Member| member.matches_directory(directory_id);
         membership.voters().eq([id]) && membership.member(id).is_some_and(is_own)
     }
 
@@ -332,21 +332,23 @@ impl LockedDirectory {
     /// runs before anything is modified.
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
-        let is_in_log = |at: Position| has(&self.restored, at) || self.survivor.last == at;
+        let is_in_log = |at: LogId| has(&self.restored, at) || self.survivor.last == at;
         // At startup, the state machine's state is replaced only by a snapshot that is newer than
         // that state.
-        let is_replaced = |at: Position| {
+        let is_replaced = |at: LogId| {
             let snapshot = self.survivor.snapshot;
             snapshot.is_some_and(|snapshot| {
                 snapshot.index >= begins_at.index && snapshot.index > at.index
             })
         };
         match recovery.machine_at {
-            Some(at) if !is_in_log(at) && !is_replaced(at) => Err(RecoverError::OtherMachine {
-                machine_at: at,
-                begins_at,
-                last: self.survivor.last,
-            }),
+            Some(at) if !is_in_log(at) && !is_replaced(at) => {
+                Err(RecoverError::StateMachineMismatch {
+                    machine_at: at,
+                    begins_at,
+                    last: self.survivor.last,
+                })
+            }
             _ => Ok(()),
         }
     }
@@ -392,7 +394,7 @@ impl LockedDirectory {
         let indexes = self.survivor.last.index + 1..;
         let entries = indexes.zip(payloads.chain(command));
         let entries: Vec<Entry> = entries
-            .map(|(index, (kind, payload))| entry(Position::new(index, term), kind, time, payload))
+            .map(|(index, (kind, payload))| entry(LogId::new(index, term), kind, time, payload))
             .collect();
         Write {
             number: 0,
@@ -412,13 +414,13 @@ impl LockedDirectory {
 }
 
 /// Returns whether the log contains the entry at `at`, or starts right after it.
-fn has(log: &Restored, at: Position) -> bool {
+fn has(log: &Restored, at: LogId) -> bool {
     log.term_at(at.index) == Some(at.term)
 }
 
 /// Returns whether a snapshot at `at` is ahead of the log or conflicts with the log. Either case
 /// occurs if the snapshot was fully received but the log has not been reset to the snapshot yet.
-fn is_ahead(log: &Restored, at: Position) -> bool {
+fn is_ahead(log: &Restored, at: LogId) -> bool {
     at.index >= log.base.position.index && !has(log, at)
 }
 
@@ -429,7 +431,7 @@ fn newest_snapshot(
     snapshots: &SnapshotStore,
     log: &Restored,
 ) -> Result<Option<SnapshotMeta>, RecoverError> {
-    let newest = snapshots.newest(Position::default())?;
+    let newest = snapshots.newest(LogId::default())?;
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let best = found.as_ref().map_or(0, |base| base.position.index);
     let passed_over = snapshots.list()?.into_iter().filter(|at| at.index > best);
@@ -441,13 +443,13 @@ fn newest_snapshot(
     }
 }
 
-fn last(log: &Restored) -> Position {
+fn last(log: &Restored) -> LogId {
     let run = log.terms.last().unwrap_or(&log.base.position);
-    Position::new(log.last, run.term)
+    LogId::new(log.last, run.term)
 }
 
 /// Creates an entry that has no proposer.
-pub(crate) fn entry(position: Position, kind: EntryKind, time: u64, payload: Bytes) -> Entry {
+pub(crate) fn entry(position: LogId, kind: EntryKind, time: u64, payload: Bytes) -> Entry {
     Entry {
         position,
         proposal: 0,

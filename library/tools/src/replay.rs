@@ -2,7 +2,7 @@
 
 use std::io::{self, Cursor, Read};
 
-use little_raft_core::{Entry, EntryKind, Position, SnapshotMeta};
+use little_raft_core::{Entry, EntryKind, LogId, SnapshotMeta};
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::{ApplierConfig, Replicated, read_with};
 
@@ -21,10 +21,11 @@ impl<M: RawStateMachine> Replay<M> {
     /// Fails if the snapshot is corrupt or unreadable, or if the state machine fails.
     pub fn begin(
         mut machine: M,
-        position: Position,
+        position: LogId,
         snapshot: impl Read + Send + 'static,
     ) -> io::Result<Self> {
-        let stager = M::Kind::stager(&machine).filter(|_| M::Kind::durable(&machine).is_some());
+        let stager =
+            M::Kind::stager(&machine).filter(|_| M::Kind::last_persisted(&machine).is_some());
         let (sessions, ()) = read_with(snapshot, |_, state| match stager {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
@@ -33,8 +34,8 @@ impl<M: RawStateMachine> Replay<M> {
             position,
             ..SnapshotMeta::default()
         };
-        let sessions_max = ApplierConfig::default().sessions_max;
-        let state = Replicated::new(machine, at, sessions, sessions_max);
+        let max_sessions = ApplierConfig::default().max_sessions;
+        let state = Replicated::new(machine, at, sessions, max_sessions);
         state.check_version().map_err(io::Error::other)?;
         let mut replay = Self { state };
         replay.commit()?;
@@ -76,7 +77,7 @@ impl<M: RawStateMachine> Replay<M> {
     }
 
     /// Returns the position of the last applied entry.
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> LogId {
         self.state.position()
     }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use little_raft_core::{
-    Codec, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Write,
+    Codec, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Write,
 };
 use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::{cluster_id, token_hash};
@@ -25,7 +25,7 @@ use crate::error::RecoverError;
 use crate::replay::Replay;
 
 /// The position after which the log of a restored cluster starts.
-const BEGIN: Position = Position::new(1, 1);
+const BEGIN: LogId = LogId::new(1, 1);
 
 /// The options for restoring one member of a cluster from a backup; see [`restore_cluster`].
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct Restoration {
     cluster_id: Option<u64>,
     versions: Versions,
     /// The position after which the log begins.
-    begin: Position,
+    begin: LogId,
 }
 
 impl Restoration {
@@ -118,7 +118,7 @@ impl Restoration {
     /// Returns the position and library state that the state machine must store before its replica
     /// starts, as if they had been passed to
     /// [`commit`](little_raft::raw::DurableStateMachine::commit).
-    pub fn machine_at(&self) -> (Position, LibraryState) {
+    pub fn machine_at(&self) -> (LogId, LibraryState) {
         let mut sessions = Sessions::default();
         sessions.versions = self.versions.clone();
         (self.begin, library_state(&self.base(), &sessions))
@@ -160,7 +160,7 @@ impl Restoration {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
         };
-        let position = Position::new(self.begin.index + 1, self.begin.term);
+        let position = LogId::new(self.begin.index + 1, self.begin.term);
         // The timestamp must be the same on all members.
         let entry = entry(position, kind, 0, payload);
         Write {
@@ -172,7 +172,7 @@ impl Restoration {
     }
 }
 
-fn hard_state(committed: Position) -> HardState {
+fn hard_state(committed: LogId) -> HardState {
     HardState {
         term: committed.term,
         vote: None,
@@ -250,7 +250,7 @@ impl<M: RawStateMachine> Replay<M> {
     ) -> Result<u64, RecoverError> {
         let at = self.position();
         let restoration = &Restoration {
-            begin: Position::new(at.index + 1, at.term + 1),
+            begin: LogId::new(at.index + 1, at.term + 1),
             ..restoration.clone()
         };
         // The sessions belong to clients of the old cluster, so only the time and the cluster

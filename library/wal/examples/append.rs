@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::{Entry, EntryKind, HardState, Member, Position, ReplicaId, Write};
+use little_raft_core::{Entry, EntryKind, HardState, LogId, Member, ReplicaId, Write};
 use little_raft_wal::{Bootstrap, Options, RealDisk, Wal, fresh_directory_id};
 
 const PAYLOAD_BYTES: usize = 256;
@@ -55,7 +55,7 @@ impl Log {
     fn append(&mut self, index: u64) -> Result<(), Box<dyn Error>> {
         let payload = Bytes::from(vec![7; PAYLOAD_BYTES]);
         let entry = Entry {
-            position: Position::new(index, 1),
+            position: LogId::new(index, 1),
             proposal: 0,
             kind: EntryKind::Command,
             time: 0,

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use little_raft_core::{HardState, Identity, Position};
+use little_raft_core::{HardState, Identity, LogId};
 
 use crate::crash_recovery::readable_part;
 use crate::directory::lock;
@@ -24,9 +24,9 @@ pub struct CorruptDirectory {
     /// The hard state before the first corruption.
     pub hard_state: HardState,
     /// The position after which the readable log starts.
-    pub base: Position,
+    pub base: LogId,
     /// The last entry before the first corruption.
-    pub last: Position,
+    pub last: LogId,
     /// Whether the log is intact, and has every entry from the first.
     pub is_complete: bool,
     /// The names of the log's files and subdirectories, in the order in which they must be deleted.
@@ -67,7 +67,7 @@ impl CorruptDirectory {
             identity,
             hard_state: log.hard_state,
             base: log.base.position,
-            last: Position::new(log.last, log.term_at(log.last).unwrap_or(0)),
+            last: LogId::new(log.last, log.term_at(log.last).unwrap_or(0)),
             is_complete: is_intact && log.base.position.index == 0 && log.last > 0,
             names,
             _lock: Some(lock),

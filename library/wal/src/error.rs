@@ -58,7 +58,7 @@ pub enum OpenError {
          that wrote it",
         path.display()
     )]
-    OtherFormat {
+    FormatMismatch {
         /// The file.
         path: PathBuf,
         /// The file's format version.
@@ -71,7 +71,7 @@ pub enum OpenError {
         "data directory {} belongs to cluster {recorded:016x}, not to {given:016x}; check the \
          cluster token and witnesses, and use a different directory only for a new replica", dir.display()
     )]
-    OtherCluster {
+    ClusterMismatch {
         /// The directory.
         dir: PathBuf,
         /// The cluster that the directory belongs to.
@@ -84,7 +84,7 @@ pub enum OpenError {
         "data directory {} belongs to replica {recorded}, not to {given}; check the replica's \
          name, and use a different directory only for a new replica", dir.display()
     )]
-    OtherReplica {
+    ReplicaMismatch {
         /// The directory.
         dir: PathBuf,
         /// The replica that the directory belongs to.
@@ -98,7 +98,7 @@ pub enum OpenError {
          original initial members (later membership changes are in the log), and use a different \
          directory only for a new replica", dir.display()
     )]
-    OtherInitialMembers {
+    InitialMembersMismatch {
         /// The directory.
         dir: PathBuf,
         /// The recorded initial members, as comma-separated `id=address` pairs.
@@ -162,7 +162,7 @@ impl OpenError {
 /// parsed. Other errors are returned unchanged, because they do not show that the file is corrupt.
 pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
     match result {
-        Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => Ok(None),
+        Err(OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }) => Ok(None),
         other => other.map(Some),
     }
 }

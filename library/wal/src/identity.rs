@@ -82,7 +82,7 @@ impl Bootstrap {
         let by_former = |(_, before): &&(u64, String)| *before == given && same_replica;
         if let Some((recorded, _)) = before.as_ref().filter(by_former) {
             let (recorded, given) = (*recorded, self.cluster);
-            return Err(OpenError::OtherCluster {
+            return Err(OpenError::ClusterMismatch {
                 dir,
                 recorded,
                 given,
@@ -96,7 +96,7 @@ impl Bootstrap {
                 None if ours.is_empty() => return Err(OpenError::Joined { dir }),
                 None => ours,
             };
-            return Err(OpenError::OtherInitialMembers {
+            return Err(OpenError::InitialMembersMismatch {
                 dir,
                 recorded,
                 given,
@@ -104,7 +104,7 @@ impl Bootstrap {
         }
         if !same_cluster {
             let (recorded, given) = (recorded.cluster, self.cluster);
-            return Err(OpenError::OtherCluster {
+            return Err(OpenError::ClusterMismatch {
                 dir,
                 recorded,
                 given,
@@ -112,7 +112,7 @@ impl Bootstrap {
         }
         if !same_replica {
             let (recorded, given) = (recorded.replica, self.replica);
-            return Err(OpenError::OtherReplica {
+            return Err(OpenError::ReplicaMismatch {
                 dir,
                 recorded,
                 given,
@@ -178,7 +178,7 @@ fn has_log(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
 }
 
 pub(crate) fn other_format(path: &Path, found: u32) -> OpenError {
-    OpenError::OtherFormat {
+    OpenError::FormatMismatch {
         path: path.to_path_buf(),
         found,
         known: FORMAT_VERSION,

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Entry, EntryKind, HardState, Position, SnapshotMeta, Write};
+use little_raft_core::{Entry, EntryKind, HardState, LogId, SnapshotMeta, Write};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Run {
 pub(crate) struct LogState {
     pub(crate) hard_state: HardState,
     pub(crate) base: SnapshotMeta,
-    pub(crate) terms: Vec<Position>,
+    pub(crate) terms: Vec<LogId>,
     pub(crate) last: u64,
     /// The membership entries after the base.
     pub(crate) memberships: Vec<Entry>,
@@ -55,7 +55,7 @@ impl LogState {
     /// entry, later entries are kept; otherwise all entries are discarded. A snapshot older than
     /// the current one is ignored, because compacted entries cannot be restored.
     fn set_base(&mut self, base: &SnapshotMeta) {
-        let Position { index, term } = base.position;
+        let LogId { index, term } = base.position;
         if index < self.base.position.index {
             return;
         }
@@ -76,7 +76,7 @@ impl LogState {
         let next = self.term_at(index + 1);
         self.terms.retain(|first| first.index > index + 1);
         if let Some(term) = next {
-            self.terms.insert(0, Position::new(index + 1, term));
+            self.terms.insert(0, LogId::new(index + 1, term));
         }
         while self.runs.front().is_some_and(|run| run.last() <= index) {
             self.runs.pop_front();
@@ -194,7 +194,7 @@ impl LogState {
         let base = bases
             .filter(|base| base.position.index > self.base.position.index)
             .take_while(|base| {
-                let Position { index, term } = base.position;
+                let LogId { index, term } = base.position;
                 self.term_at(index) == Some(term) && first_new.is_none_or(|first| index < first)
             })
             .last()?;

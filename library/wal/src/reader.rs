@@ -19,7 +19,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Returns as many of the entries `first..=last` as fit into `bytes_max`, measured by
+    /// Returns as many of the entries `first..=last` as fit into `max_bytes`, measured by
     /// [`Entry::bytes`]. The first entry is returned even if it exceeds the limit. Entries that are
     /// not durable yet are omitted, so the result may be empty.
     ///
@@ -27,17 +27,17 @@ impl Reader {
     ///
     /// Returns [`ReadError::Compacted`] if the log starts after `first`, and another error if the
     /// entries are corrupt or unreadable.
-    pub fn read(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
+    pub fn read(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0;
-        for (segment, run) in self.places(first, last, bytes_max)? {
+        for (segment, run) in self.places(first, last, max_bytes)? {
             let stop = run.last().min(last);
             for entry in read_run(&segment, &run, stop)? {
                 if entry.position.index < first {
                     continue;
                 }
                 bytes += entry.bytes();
-                if bytes > bytes_max && !entries.is_empty() {
+                if bytes > max_bytes && !entries.is_empty() {
                     return Ok(entries);
                 }
                 entries.push(entry);
@@ -57,7 +57,7 @@ impl Reader {
         &self,
         first: u64,
         last: u64,
-        bytes_max: usize,
+        max_bytes: usize,
     ) -> Result<Vec<(Arc<Segment>, Run)>, ReadError> {
         let index = self.shared.index.read();
         let index = index.unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +71,7 @@ impl Reader {
         let begin = log.runs.partition_point(|run| run.last() < first);
         let (mut places, mut bytes) = (Vec::new(), 0);
         for run in log.runs.range(begin..) {
-            if run.first > last || bytes > bytes_max as u64 {
+            if run.first > last || bytes > max_bytes as u64 {
                 break;
             }
             // The first run may include entries before `first`, so its size does not count toward
@@ -86,13 +86,13 @@ impl Reader {
         Ok(places)
     }
 
-    /// Returns the newest entries that fit into `bytes_max`. The last entry is always included,
+    /// Returns the newest entries that fit into `max_bytes`. The last entry is always included,
     /// because a leader needs its timestamp.
-    pub(crate) fn tail(&self, bytes_max: usize) -> Result<Vec<Entry>, OpenError> {
+    pub(crate) fn tail(&self, max_bytes: usize) -> Result<Vec<Entry>, OpenError> {
         let (first, last) = {
             let index = self.shared.index.read();
             let index = index.unwrap_or_else(PoisonError::into_inner);
-            (tail_begin(&index.log, bytes_max), index.log.last)
+            (tail_begin(&index.log, max_bytes), index.log.last)
         };
         if first > last {
             return Ok(Vec::new());
@@ -107,7 +107,7 @@ impl Reader {
         let mut bytes = 0;
         let fit = entries.iter().rev().take_while(|entry| {
             bytes += entry.bytes();
-            bytes <= bytes_max
+            bytes <= max_bytes
         });
         let fit = fit.count().max(1).min(entries.len());
         entries.drain(..entries.len() - fit);
@@ -116,12 +116,12 @@ impl Reader {
 }
 
 /// Returns a lower bound on the first index of the log's tail. The tail consists of the newest
-/// entries that together fit into `bytes_max`.
-fn tail_begin(log: &LogState, bytes_max: usize) -> u64 {
+/// entries that together fit into `max_bytes`.
+fn tail_begin(log: &LogState, max_bytes: usize) -> u64 {
     let lowest = log.base.position.index + 1;
     let mut bytes = 0;
     for run in log.runs.iter().rev() {
-        if bytes > bytes_max as u64 {
+        if bytes > max_bytes as u64 {
             return (run.last() + 1).max(lowest);
         }
         bytes += run.span.bytes;

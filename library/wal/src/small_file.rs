@@ -22,16 +22,16 @@ pub(crate) struct SmallFile {
 }
 
 impl SmallFile {
-    /// Reads at most `bytes_max` bytes of the file at `path`, or returns `None` if it does not
+    /// Reads at most `max_bytes` bytes of the file at `path`, or returns `None` if it does not
     /// exist. A wrong magic number is reported as corruption, with the message `wrong_magic`.
     pub(crate) fn read(
         disk: &dyn Disk,
         path: &Path,
         magic: &[u8; 8],
-        bytes_max: usize,
+        max_bytes: usize,
         wrong_magic: &str,
     ) -> Result<Option<Self>, OpenError> {
-        let bytes = match disk.read_file(path, bytes_max) {
+        let bytes = match disk.read_file(path, max_bytes) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(|error| OpenError::io(path, error))?,
         };

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use little_raft::cluster::Member;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft_tools::recover::Survivor;
 
 /// Describes the log and the membership of the stopped replica in `dir`.
@@ -43,7 +43,7 @@ pub fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
     )
 }
 
-fn place(position: Position) -> String {
+fn place(position: LogId) -> String {
     format!("index {} of term {}", position.index, position.term)
 }
 

@@ -225,7 +225,7 @@ impl Metrics {
     pub fn on_event(&self, event: &Event) {
         self.replica.on_event(event);
         match event {
-            Event::Flushed(time) => self.flushes.observe(time.as_secs_f64()),
+            Event::Synced(time) => self.flushes.observe(time.as_secs_f64()),
             Event::Sent(to, bytes) => self.peers.get(*to).sent.inc_by(*bytes as u64),
             Event::Received(from, bytes) => self.peers.get(*from).received.inc_by(*bytes as u64),
             Event::Unreachable(to) => self.peers.get(*to).failures.inc(),

@@ -52,7 +52,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Node {
     cluster_id: u64,
     replica: Replica<Store>,
-    request_bytes_max: usize,
+    max_request_bytes: usize,
     metrics: Arc<Metrics>,
     views: Arc<Views>,
     has_caught_up: Arc<AtomicBool>,
@@ -60,18 +60,18 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node that proposes commands of up to `request_bytes_max` bytes to `replica` and
+    /// Creates a node that proposes commands of up to `max_request_bytes` bytes to `replica` and
     /// records metrics for them.
     pub fn new(
         replica: Replica<Store>,
-        request_bytes_max: usize,
+        max_request_bytes: usize,
         metrics: Arc<Metrics>,
         views: Arc<Views>,
     ) -> Self {
         Self {
             cluster_id: replica.status().cluster_id,
             replica,
-            request_bytes_max,
+            max_request_bytes,
             metrics,
             views,
             has_caught_up: Arc::default(),
@@ -107,7 +107,7 @@ impl Node {
         // An anonymous caller is omitted from the log entry.
         let caller = Some(caller).filter(|caller| !caller.user.is_empty());
         let command = encode_for(caller, command);
-        if command.len() > self.request_bytes_max {
+        if command.len() > self.max_request_bytes {
             return Err(rejected(Rejection::TooLarge));
         }
         // Reject a transaction that is nested too deeply to decode, because an undecodable log
@@ -246,7 +246,7 @@ impl Node {
     ///
     /// Returns an etcd-compatible status if the change failed or its outcome is unknown.
     pub async fn change_members(&self, change: MemberChange) -> Result<Membership, Status> {
-        let change = change.within(self.change_timeout());
+        let change = change.timeout(self.change_timeout());
         let changed = self.replica.change_members(change).await;
         changed.map_err(members_error_status)
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft::raw::{DurableStateMachine, Position};
+use little_raft::raw::{DurableStateMachine, LogId};
 use little_raft_archive::args::KeyArgs;
 use little_raft_archive::{ArchiveError, Branch};
 use little_raft_cli::progress;
@@ -120,21 +120,16 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
         recovered
     } else if file.exists() {
         let store = Store::open(&file)?;
-        recover(args, &log, store.durable().0, store.revision())?
+        recover(args, &log, store.last_persisted().0, store.revision())?
     } else {
-        recover(args, &log, Position::default(), 0)?
+        recover(args, &log, LogId::default(), 0)?
     };
     out.write_all(done(&recovered, &args.data_dir).as_bytes())?;
     Ok(())
 }
 
 /// Recovers the cluster, given the store's position and its `own` revision.
-fn recover(
-    args: &RecoverArgs,
-    log: &Path,
-    at: Position,
-    own: u64,
-) -> Result<Recovered, RecoverError> {
+fn recover(args: &RecoverArgs, log: &Path, at: LogId, own: u64) -> Result<Recovered, RecoverError> {
     let _sign = progress::busy("recovering");
     let (mut recovery, mut bump) = (
         Recovery::accept_data_loss().machine_at(at),

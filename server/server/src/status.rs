@@ -54,15 +54,17 @@ pub fn members_error_status(error: MembersError) -> Status {
         MembersError::BadAddress { .. } => bad_member_urls(),
         MembersError::ApplyPaused
         | MembersError::InProgress
-        | MembersError::OtherVersion { .. } => Status::unavailable(format!("etcdserver: {error}")),
+        | MembersError::VersionMismatch { .. } => {
+            Status::unavailable(format!("etcdserver: {error}"))
+        }
         _ => timed_out(),
     }
 }
 
 fn change_rejected(error: ChangeError) -> Status {
     match error {
-        ChangeError::Unknown(_) => member_not_found(),
-        ChangeError::Known(_) => member_exists(),
+        ChangeError::MemberNotFound(_) => member_not_found(),
+        ChangeError::AlreadyMember(_) => member_exists(),
         ChangeError::AddressInUse(_, _) => peer_urls_exist(),
         ChangeError::NoVoters => not_enough_started(),
         ChangeError::Lagging(..) => lags(),
@@ -75,8 +77,8 @@ fn change_rejected(error: ChangeError) -> Status {
 }
 
 /// Returns the status for a message that exceeds the size limit, worded as in gRPC-Go.
-pub fn message_too_large(bytes: usize, bytes_max: usize) -> Status {
-    let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
+pub fn message_too_large(bytes: usize, max_bytes: usize) -> Status {
+    let text = format!("grpc: received message larger than max ({bytes} vs. {max_bytes})");
     Status::resource_exhausted(text)
 }
 

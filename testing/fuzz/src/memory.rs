@@ -7,15 +7,15 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// Runs `decode`, and panics if it allocates more than `bytes_max` bytes in total. Memory that has
+/// Runs `decode`, and panics if it allocates more than `max_bytes` bytes in total. Memory that has
 /// been freed again still counts toward the total.
-pub fn within<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
+pub fn within<T>(max_bytes: usize, decode: impl FnOnce() -> T) -> T {
     let region = Region::new(GLOBAL);
     let decoded = decode();
     let bytes = region.change().bytes_allocated;
     assert!(
-        bytes <= bytes_max,
-        "{bytes} bytes were allocated, but the limit for this input is {bytes_max}"
+        bytes <= max_bytes,
+        "{bytes} bytes were allocated, but the limit for this input is {max_bytes}"
     );
     decoded
 }

@@ -11,8 +11,8 @@ use little_raft_core::message::{
     Stamp, VoteKind,
 };
 use little_raft_core::{
-    Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Message,
-    Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing, Vote,
+    Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, LogId, Member, Membership,
+    Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing, Vote,
 };
 
 const LIST_MAX: usize = 4;
@@ -50,8 +50,8 @@ pub fn id(u: &mut Unstructured<'_>) -> Result<ReplicaId> {
     }))
 }
 
-pub fn position(u: &mut Unstructured<'_>) -> Result<Position> {
-    Ok(Position::new(number(u)?, number(u)?))
+pub fn position(u: &mut Unstructured<'_>) -> Result<LogId> {
+    Ok(LogId::new(number(u)?, number(u)?))
 }
 
 pub fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
@@ -109,12 +109,12 @@ fn instance(u: &mut Unstructured<'_>) -> Result<InstanceId> {
 }
 
 pub fn base(u: &mut Unstructured<'_>) -> Result<SnapshotMeta> {
-    let Position { index, term } = position(u)?;
+    let LogId { index, term } = position(u)?;
     let mut terms = list(u, position)?;
     terms.truncate(SnapshotMeta::TERMS_MAX);
     Ok(SnapshotMeta {
         // The highest bit of the term is a flag.
-        position: Position::new(index, term >> 1),
+        position: LogId::new(index, term >> 1),
         membership: membership(u)?,
         terms,
     })
@@ -195,7 +195,7 @@ pub fn entry(u: &mut Unstructured<'_>) -> Result<Entry> {
     entry_at(u, at)
 }
 
-pub fn entry_at(u: &mut Unstructured<'_>, position: Position) -> Result<Entry> {
+pub fn entry_at(u: &mut Unstructured<'_>, position: LogId) -> Result<Entry> {
     let kind = kind(u)?;
     let payload = content(u, kind, false)?;
     Ok(Entry {
@@ -209,7 +209,7 @@ pub fn entry_at(u: &mut Unstructured<'_>, position: Position) -> Result<Entry> {
 }
 
 /// Generates entries, usually consecutive ones that follow `prev`.
-fn entries(u: &mut Unstructured<'_>, prev: Position) -> Result<Vec<Entry>> {
+fn entries(u: &mut Unstructured<'_>, prev: LogId) -> Result<Vec<Entry>> {
     if u.ratio(1, 10)? {
         return list(u, entry);
     }
@@ -241,7 +241,7 @@ fn refusal(u: &mut Unstructured<'_>) -> Result<Rejection> {
         Rejection::Transferring,
         Rejection::Busy,
         Rejection::DiskFull,
-        Rejection::OtherVersion(number),
+        Rejection::VersionMismatch(number),
         Rejection::Gap(number),
         Rejection::PrefixInUse,
         Rejection::Witness,

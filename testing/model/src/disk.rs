@@ -1,8 +1,6 @@
 //! The simulated disk of a replica: the state that survives a crash.
 
-use little_raft_core::{
-    Entry, EntryKind, HardState, Membership, Position, Restored, SnapshotMeta, Write,
-};
+use little_raft_core::{Entry, EntryKind, HardState, Membership, LogId, Restored, SnapshotMeta, Write};
 
 /// The contents of the log on disk.
 #[derive(Clone, Debug, Hash)]
@@ -64,7 +62,7 @@ impl Disk {
         self.hard.committed = base.position.index;
     }
 
-    pub(crate) fn last(&self) -> Position {
+    pub(crate) fn last(&self) -> LogId {
         let last = self.entries.last().map(|entry| entry.position);
         last.unwrap_or(self.base.position)
     }
@@ -76,7 +74,7 @@ impl Disk {
 
     /// Returns whether the log contains the entry at this position. Compacted entries count as
     /// present, because they are known to be committed.
-    pub(crate) fn holds(&self, position: Position) -> bool {
+    pub(crate) fn holds(&self, position: LogId) -> bool {
         let base = self.base.position;
         if position.index <= base.index {
             return position.index < base.index || position == base;
@@ -92,7 +90,7 @@ impl Disk {
     }
 
     pub(crate) fn restored(&self) -> Restored {
-        let mut terms: Vec<Position> = self.entries.iter().map(|entry| entry.position).collect();
+        let mut terms: Vec<LogId> = self.entries.iter().map(|entry| entry.position).collect();
         terms.dedup_by_key(|position| position.term);
         terms.retain(|position| position.term > self.base.position.term);
         let is_membership = |entry: &&Entry| entry.kind == EntryKind::Membership;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft_core::{Entry, EntryKind, Position, Raft, ReplicaId, SnapshotMeta, State};
+use little_raft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, SnapshotMeta, State};
 
 use crate::disk::{Disk};
 use crate::machine::{Machine};
@@ -149,14 +149,14 @@ impl History {
             .filter(|commit| commit.known_in < raft.term());
         let mut earlier = earlier.map(|commit| commit.entry.position);
         let begins_at = raft.base().index;
-        let has = |position: Position| {
+        let has = |position: LogId| {
             position.index < begins_at || raft.term_at(position.index) == Some(position.term)
         };
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
     /// Returns the positions of the entries that this replica is the first to commit.
-    fn commits(&mut self, replica: &Replica) -> Result<Vec<Position>, Invariant> {
+    fn commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
         let raft = &replica.raft;
         let (_, seen) = self.progress.entry(replica.id()).or_default();
         ensure(raft.committed() >= *seen, Invariant::Committed)?;
@@ -251,7 +251,7 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
 /// Checks that the entry is on the disks of a majority of the voters, using the membership of the
 /// replica that first committed it. A joint configuration requires both majorities.
 fn is_durable<'a>(
-    position: Position,
+    position: LogId,
     raft: &Raft,
     all: impl Iterator<Item = &'a Replica>,
 ) -> Result<(), Invariant> {

@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
+use std::time::{Duration};
 
-use little_raft_core::message::Body;
-use little_raft_core::{
-    Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId,
-    Timing, Write,
-};
+use little_raft_core::message::{Body};
+use little_raft_core::{Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId, Timing, Write};
 
-use crate::disk::Disk;
-use crate::machine::Machine;
+use crate::disk::{Disk};
+use crate::machine::{Machine};
 
 /// The settings that all replicas share.
 #[derive(Clone, Copy, Debug)]
@@ -197,7 +194,7 @@ impl Replica {
         let (write, reply) = self.writes.pop_front()?;
         self.durable.keep(&write);
         let number = write.number;
-        let mut effects = self.step(Input::Flushed(number));
+        let mut effects = self.step(Input::Synced(number));
         effects.messages.splice(..0, reply.map(|reply| *reply));
         Some(effects)
     }

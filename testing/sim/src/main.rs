@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     // Silence the panic hook. A panic is already reported as a violation together with its seed,
     // and the default hook would print the panic again for every shrinking attempt.
     std::panic::set_hook(Box::new(|_| {}));
-    let began = Instant::now();
+    let started_at = Instant::now();
     let mut tally = Tally::default();
     let mut records = Vec::new();
     let visit = |report: &Report| {
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
         records.clone_from(&report.records);
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.keep_going;
-        if has_failed || arguments.is_over(began.elapsed()) {
+        if has_failed || arguments.is_over(started_at.elapsed()) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     let options = arguments.options();
     let run = |seed| Histogram::simulate(&options, seed);
     in_order(arguments.range(), arguments.jobs(), run, visit);
-    print::tally(&tally, began.elapsed(), &arguments);
+    print::tally(&tally, started_at.elapsed(), &arguments);
     if let Some(file) = &arguments.record
         && let Err(error) = simulated::write(file, &records)
     {

@@ -99,10 +99,10 @@ fn entries_are_not_durable_before_their_write_returns() {
     let replicate = || {
         let proposal = other.propose_with(vec![0].into(), ProposeOptions::new());
         let index = proposal.wait().expect("proposal should succeed").index;
-        poll_status(follower, |status| status.last >= index)
+        poll_status(follower, |status| status.last_index >= index)
     };
     // Wait for an acknowledgment, after which the leader sends entries without waiting for replies.
-    let last = replicate().last;
+    let last = replicate().last_index;
     poll_status(follower, |status| status.durable >= last);
 
     let (observer, writes) = channel();

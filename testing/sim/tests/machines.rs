@@ -8,8 +8,7 @@ use std::time::Instant;
 
 use little_raft::Context;
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, Position,
-    RawStateMachine,
+    Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
 };
 use little_raft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
 use little_raft_wal::Disk;
@@ -180,7 +179,7 @@ fn simulation_is_deterministic() {
 struct Stored {
     count: u64,
     disk: SimDisk,
-    stored: (Position, LibraryState),
+    stored: (LogId, LibraryState),
     flushes: bool,
 }
 
@@ -200,7 +199,7 @@ impl Stored {
             file.read_at(&mut library, numbers.len() as u64)?;
             kept.count = number(0);
             kept.stored = (
-                Position::new(number(8), number(16)),
+                LogId::new(number(8), number(16)),
                 LibraryState(library.into()),
             );
         }
@@ -232,7 +231,7 @@ impl RawStateMachine for Stored {
 }
 
 impl DurableStateMachine for Stored {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.count, upto.index, upto.term].map(u64::to_le_bytes);
         let (new, state) = (Path::new("machine/new"), Path::new("machine/state"));
         let file = self.disk.create(new)?;
@@ -246,7 +245,7 @@ impl DurableStateMachine for Stored {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.stored.clone()
     }
 }

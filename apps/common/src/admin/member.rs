@@ -92,6 +92,6 @@ fn remove(target: &Target, id: u64) -> Result<(), Box<dyn Error>> {
 
 fn commit(target: &Target, change: MemberChange) -> Result<Vec<Member>, Box<dyn Error>> {
     let (client, _) = target.connect()?;
-    let change = change.once_committed().within(REQUEST_TIMEOUT);
+    let change = change.no_wait_for_promotion().timeout(REQUEST_TIMEOUT);
     Ok(client.change_members(change).wait()?.members)
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft_common::recover::{describe_consequences, describe_survivor};
 use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
@@ -18,7 +18,7 @@ pub trait Recoverable {
     ///
     /// # Errors
     /// Returns an error if the state is unreadable, or a new cluster cannot continue from it.
-    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<Position>>;
+    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<LogId>>;
 }
 
 /// The options of the `recover` subcommand.

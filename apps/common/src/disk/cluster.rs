@@ -30,8 +30,8 @@ const FULL: &[u8] = b"full";
 pub(super) type Reports = HashMap<ReplicaId, Instant>;
 
 impl DiskSpace {
-    /// Answers another replica's query. Call this from [`RawStateMachine::answer`].
-    pub fn answer(&self, query: &LeaderQuery) -> Bytes {
+    /// Answers another replica's query. Call this from [`RawStateMachine::handle_query`].
+    pub fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         if query.query == FULL {
             self.reports().insert(query.from, Instant::now())
         } else {

@@ -126,7 +126,7 @@ async fn answer(
     loop {
         match attempt(api, database, &call, origin.is_none()).await {
             Err(failure)
-                if failure.code == "DATABASE_DAMAGED" && started_at.elapsed() < REPAIR.0 =>
+                if failure.code == "DATABASE_CORRUPT" && started_at.elapsed() < REPAIR.0 =>
             {
                 sleep(REPAIR.1).await;
             }

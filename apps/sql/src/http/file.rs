@@ -75,7 +75,7 @@ pub async fn load(
     let state = api.service.state();
     let directory = state.databases.directory();
     let file = create_temp_file(directory)?;
-    let limit = api.service.record(&database)?.settings.bytes_max;
+    let limit = api.service.record(&database)?.settings.max_bytes;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;
     // If the client disconnects, this future is dropped. The blocking thread detects the disconnect
     // through a weak reference to `call`.

@@ -56,7 +56,7 @@ fn add_databases(scrape: &Scrape, databases: &[Description]) {
         "Duration of the slowest statement in the database on this replica",
     );
     let damaged = gauge(
-        "database_damaged",
+        "database_corrupt",
         "1 while the database file on this replica is corrupt, and absent otherwise",
     );
     let statements = Opts::new(

@@ -205,7 +205,7 @@ impl IntoResponse for Failure {
             "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
             "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
             "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_DAMAGED" | "ARCHIVE_FAILED" => {
+            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             _ => StatusCode::BAD_REQUEST,

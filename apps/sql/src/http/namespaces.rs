@@ -78,7 +78,7 @@ fn describe(service: &Service, name: String, record: &Record) -> Option<Descript
     Some(Description {
         name,
         bytes: record.bytes(),
-        max_db_size: settings.bytes_max,
+        max_db_size: settings.max_bytes,
         statement_timeout_ms: settings.statement_max().as_millis() as u64,
         has_token: settings.token.is_some(),
         statements: statistics.count(),
@@ -218,7 +218,7 @@ fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
         return Err(Failure::invalid("statement_timeout_ms must be at least 1"));
     }
     Ok(NewSettings {
-        bytes_max: config.max_db_size.map(|limit| limit.map(|size| size.0)),
+        max_bytes: config.max_db_size.map(|limit| limit.map(|size| size.0)),
         statement_ms_max: config.statement_timeout_ms,
         token: config.token.map(|token| token.as_deref().map(access::hash)),
     })

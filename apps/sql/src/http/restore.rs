@@ -136,7 +136,7 @@ fn create(
 ) -> Result<(), Failure> {
     let limits = past.record.settings.with(given);
     let settings = NewSettings {
-        bytes_max: Some(limits.bytes_max),
+        max_bytes: Some(limits.max_bytes),
         statement_ms_max: Some(limits.statement_ms_max),
         token: given.token,
     };

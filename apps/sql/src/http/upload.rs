@@ -31,7 +31,7 @@ pub fn replace(
     let state = service.state();
     let directory = state.databases.directory();
     let replacement = normalize_page_size(file, directory, caller.clone())?;
-    if replacement.count > service.record(database)?.settings.count_max() {
+    if replacement.count > service.record(database)?.settings.max_count() {
         let text = "file exceeds this database's size limit";
         return Err(Failure::new("SQLITE_FULL", text));
     }

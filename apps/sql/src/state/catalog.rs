@@ -41,7 +41,7 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// The maximum size in bytes.
-    pub bytes_max: Option<u64>,
+    pub max_bytes: Option<u64>,
     /// The statement timeout in milliseconds.
     pub statement_ms_max: Option<u32>,
     /// The SHA-256 hash of the token that grants access to this database only.
@@ -52,7 +52,7 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct NewSettings {
-    pub bytes_max: Option<Option<u64>>,
+    pub max_bytes: Option<Option<u64>>,
     pub statement_ms_max: Option<Option<u32>>,
     pub token: Option<Option<[u8; 32]>>,
 }
@@ -107,15 +107,15 @@ impl Settings {
     /// Returns these settings with an update applied.
     pub fn with(self, new: NewSettings) -> Self {
         Self {
-            bytes_max: new.bytes_max.unwrap_or(self.bytes_max),
+            max_bytes: new.max_bytes.unwrap_or(self.max_bytes),
             statement_ms_max: new.statement_ms_max.unwrap_or(self.statement_ms_max),
             token: new.token.unwrap_or(self.token),
         }
     }
 
     /// Returns the maximum page count.
-    pub fn count_max(&self) -> u32 {
-        let count = self.bytes_max.unwrap_or(u64::MAX) / PAGE_BYTES as u64;
+    pub fn max_count(&self) -> u32 {
+        let count = self.max_bytes.unwrap_or(u64::MAX) / PAGE_BYTES as u64;
         count.clamp(1, (u32::MAX - 1).into()) as u32
     }
 

@@ -1,11 +1,10 @@
 //! Tests of multiple databases on one replica: forks, corruption and snapshot transfer.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use little_raft::cluster::ReplicaId;
-use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 
 use crate::files::new_file::NewFile;
 use crate::files::pages::PAGE_BYTES;
@@ -93,7 +92,7 @@ fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Re
 }
 
 fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
-    let (position, stager) = (Position::new(index, 1), to.machine.stager());
+    let (position, stager) = (LogId::new(index, 1), to.machine.stager());
     let head = stager
         .expect("state machine should have a stager")
         .stage(position, &mut bytes)?;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use little_raft::raw::{LibraryState, Position};
+use little_raft::raw::{LibraryState, LogId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -68,10 +68,10 @@ impl Checkpoint {
         write_atomically(directory, CATALOG, &bytes)
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         let (index, term) = self.position;
         let library = LibraryState(self.library.clone().into());
-        (Position::new(index, term), library)
+        (LogId::new(index, term), library)
     }
 }
 
@@ -87,7 +87,7 @@ pub struct Flusher {
 struct Shared {
     next: Option<Job>,
     is_closed: bool,
-    durable: (Position, LibraryState),
+    durable: (LogId, LibraryState),
     /// The error of a failed sync. Such a sync is never retried, because the OS may have dropped
     /// the dirty pages.
     failure: Option<String>,
@@ -102,7 +102,7 @@ impl Flusher {
         let shared = Shared {
             next: None,
             is_closed: false,
-            durable: flushed.durable(),
+            durable: flushed.last_persisted(),
             failure: None,
         };
         let shared = Arc::new((Mutex::new(shared), Condvar::new()));
@@ -128,7 +128,7 @@ impl Flusher {
     }
 
     /// Returns the position at which a restart would resume.
-    pub fn durable(&self) -> (Position, LibraryState) {
+    pub fn last_persisted(&self) -> (LogId, LibraryState) {
         lock(&self.shared.0).durable.clone()
     }
 }
@@ -151,7 +151,7 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
             return;
         };
         match flush(&job, folder, databases) {
-            Ok(true) => lock(shared).durable = job.0.durable(),
+            Ok(true) => lock(shared).durable = job.0.last_persisted(),
             Ok(false) => {
                 let is_open = |state: &mut Shared| !state.is_closed;
                 let waited = changed.wait_timeout_while(lock(shared), RETRY_INTERVAL, is_open);

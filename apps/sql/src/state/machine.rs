@@ -11,7 +11,7 @@ use bytes::Bytes;
 use little_raft::Context;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };
 
@@ -338,8 +338,8 @@ impl RawStateMachine for Machine {
         Some(parts.fold(0, u64::wrapping_add))
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
-        self.local.disk.answer(query)
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        self.local.disk.handle_query(query)
     }
 
     /// Restores only the snapshot header, because the stager has already installed the database
@@ -357,7 +357,7 @@ impl RawStateMachine for Machine {
 }
 
 impl DurableStateMachine for Machine {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let (since, bytes) = self.unflushed;
         let activations = self.shared.databases.activations();
         let is_much = upto.index >= since + FLUSH_EVERY.0
@@ -377,8 +377,8 @@ impl DurableStateMachine for Machine {
         self.flusher.check()
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
-        self.flusher.durable()
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.flusher.last_persisted()
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

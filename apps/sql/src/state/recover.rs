@@ -4,14 +4,14 @@ use std::io;
 use std::path::Path;
 
 use apps_common::Recoverable;
-use little_raft::raw::{DurableStateMachine, Position};
+use little_raft::raw::{DurableStateMachine, LogId};
 
 use crate::state::machine::Machine;
 
 impl Recoverable for Machine {
     /// A file that was fetched from another replica can be ahead of this replica's log. The new
     /// cluster would reuse those log indexes, and the file would skip their changes.
-    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<Position>> {
+    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<LogId>> {
         let machine = Self::open(dir)?;
         for database in machine.shared.databases.all() {
             let name = &database.name;
@@ -29,7 +29,7 @@ impl Recoverable for Machine {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(Some(machine.durable().0))
+        Ok(Some(machine.last_persisted().0))
     }
 }
 

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::raw::{Position, Stager};
+use little_raft::raw::{LogId, Stager};
 use serde::{Deserialize, Serialize};
 
 use crate::files::database::{Database, Reservation};
@@ -123,7 +123,7 @@ pub fn inventory(databases: &Databases) -> Inventory {
 pub struct Receiver(pub Arc<Databases>);
 
 impl Stager for Receiver {
-    fn stage(&self, _: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
+    fn stage(&self, _: LogId, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         let directory = self.0.directory();
         let folder = File::open(directory)?;
         let head = SnapshotHeader::read(snapshot)?;

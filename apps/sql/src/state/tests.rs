@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use apps_common::Restorable;
 use little_raft::Context;
-use little_raft::raw::{Bytes, DurableStateMachine, LibraryState, Position, RawStateMachine};
+use little_raft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine};
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;
@@ -39,7 +39,7 @@ impl Replica {
 
     pub fn open(dir: TempDir) -> Self {
         let machine = Machine::open(dir.path()).expect("state machine should open");
-        let index = machine.durable().0.index;
+        let index = machine.last_persisted().0.index;
         Self {
             machine,
             dir,
@@ -54,7 +54,7 @@ impl Replica {
     pub fn apply_command(&mut self, command: Command) -> bool {
         let outcome = self.try_apply(command);
         self.index += 1;
-        let position = Position::new(self.index, 1);
+        let position = LogId::new(self.index, 1);
         let is_made = outcome.expect("command should apply") == Outcome::Applied;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("commit should succeed");

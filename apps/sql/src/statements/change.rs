@@ -10,21 +10,21 @@ use crate::files::frames::Frames;
 use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
 
 /// Prepares a transaction for writing, and begins one if none is open. The database may grow to
-/// `count_max` pages. Returns the current page count, for [`take`].
+/// `max_count` pages. Returns the current page count, for [`take`].
 ///
 /// # Errors
 /// Returns an error if a SQLite operation fails, including when the transaction's snapshot is
 /// outdated.
-pub fn begin(connection: &Connection, count_max: u32) -> rusqlite::Result<u32> {
+pub fn begin(connection: &Connection, max_count: u32) -> rusqlite::Result<u32> {
     if connection.is_autocommit() {
         connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
     }
-    limit(connection, count_max)?;
+    limit(connection, max_count)?;
     count(connection)
 }
 
-fn limit(connection: &Connection, count_max: u32) -> rusqlite::Result<()> {
-    let limit = format!("PRAGMA max_page_count = {count_max}");
+fn limit(connection: &Connection, max_count: u32) -> rusqlite::Result<()> {
+    let limit = format!("PRAGMA max_page_count = {max_count}");
     connection.query_row(&limit, [], |_| Ok(()))
 }
 

@@ -119,7 +119,7 @@ pub fn end_snapshot(connection: &Connection) {
 /// A prepared statement.
 pub enum StatementHandle<'a> {
     /// A statement that is finalized after use.
-    Once(Statement<'a>),
+    RequestId(Statement<'a>),
     /// A statement from the connection's cache.
     Kept(CachedStatement<'a>),
 }
@@ -129,7 +129,7 @@ impl<'a> Deref for StatementHandle<'a> {
 
     fn deref(&self) -> &Statement<'a> {
         match self {
-            Self::Once(statement) => statement,
+            Self::RequestId(statement) => statement,
             Self::Kept(statement) => statement,
         }
     }
@@ -138,7 +138,7 @@ impl<'a> Deref for StatementHandle<'a> {
 impl DerefMut for StatementHandle<'_> {
     fn deref_mut(&mut self) -> &mut Self::Target {
         match self {
-            Self::Once(statement) => statement,
+            Self::RequestId(statement) => statement,
             Self::Kept(statement) => statement,
         }
     }
@@ -429,7 +429,7 @@ impl HookState {
         seen.inserts &= seen.changes;
         Ok(Some(Prepared {
             connection,
-            statement: StatementHandle::Once(statement),
+            statement: StatementHandle::RequestId(statement),
             seen,
         }))
     }

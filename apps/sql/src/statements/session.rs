@@ -375,7 +375,7 @@ impl Session {
         }
         self.has_written = true;
         set_read_only(connection, false)?;
-        let pages = change::begin(connection, settings.count_max())?;
+        let pages = change::begin(connection, settings.max_count())?;
         turn.begin_writing(&self.client.connection, connection.get_interrupt_handle());
         Ok(Writes { turn, pages })
     }

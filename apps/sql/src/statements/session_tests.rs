@@ -475,7 +475,7 @@ fn explained_statement_is_not_executed() {
 }
 
 #[test]
-fn runtime_corruption_is_reported_as_database_damaged() {
+fn runtime_corruption_is_reported_as_database_corrupt() {
     let database = Database::new();
     let path = &database.file().stored.path;
     let other = Connection::open(path).expect("connection should open");
@@ -486,7 +486,7 @@ fn runtime_corruption_is_reported_as_database_damaged() {
     let rotted = file.and_then(|file| file.write_all_at(&[7; 100], 4096));
     rotted.expect("file should be writable");
     let read = code(&mut database.session(), "SELECT x FROM t");
-    assert_eq!(read, Some("DATABASE_DAMAGED"));
+    assert_eq!(read, Some("DATABASE_CORRUPT"));
 }
 
 #[test]

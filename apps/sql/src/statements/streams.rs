@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The idle sessions, by baton.
 pub struct Streams {
-    count_max: usize,
+    max_count: usize,
     waiting: Mutex<HashMap<String, IdleStream>>,
 }
 
@@ -38,11 +38,11 @@ impl IdleStream {
 }
 
 impl Streams {
-    /// Creates a store for at most `count_max` sessions. A single database may use at most half of
+    /// Creates a store for at most `max_count` sessions. A single database may use at most half of
     /// this capacity.
-    pub fn new(count_max: usize) -> Self {
+    pub fn new(max_count: usize) -> Self {
         Self {
-            count_max,
+            max_count,
             waiting: Mutex::default(),
         }
     }
@@ -105,7 +105,7 @@ impl Streams {
         let own = waiting
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);
-        if own.count() < self.count_max - waiting.len() {
+        if own.count() < self.max_count - waiting.len() {
             waiting.insert(baton.clone(), IdleStream { session, since });
         }
         Some(baton)

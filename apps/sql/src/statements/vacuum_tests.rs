@@ -85,6 +85,6 @@ fn vacuum_does_not_replicate_corruption() {
         .unwrap();
     file.write_all_at(b"broken", 2 * PAGE_BYTES as u64 - 6)
         .unwrap();
-    assert_eq!(code(&mut client, "VACUUM"), Some("DATABASE_DAMAGED"));
+    assert_eq!(code(&mut client, "VACUUM"), Some("DATABASE_CORRUPT"));
     assert_eq!(database.default().expected(), before);
 }

@@ -210,7 +210,7 @@ impl Writer {
         let settings = self.service.record(&self.database)?.settings;
         let connection = lock(&client.connection);
         turn.begin_writing(&client.connection, connection.get_interrupt_handle());
-        let count = change::begin(&connection, settings.count_max())?;
+        let count = change::begin(&connection, settings.max_count())?;
         client.watched.move_to(&connection, file.schema_version())?;
         let base = Stamp::read(&connection)?.index;
         let shared = SharedTransaction {

@@ -96,7 +96,7 @@ impl<M: RawStateMachine> PastState<M> {
             {
                 Ok(started_timeline.branch())
             }
-            Some(started_timeline) => Err(ArchiveError::OtherMembers(started_timeline.id)),
+            Some(started_timeline) => Err(ArchiveError::MembersMismatch(started_timeline.id)),
             None => {
                 let origin = Origin {
                     timeline: self.timeline,

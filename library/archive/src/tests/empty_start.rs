@@ -138,7 +138,7 @@ fn joining_member_or_member_with_partial_data_is_not_restored() {
     };
     check(alone().join(["other:1"]));
     check(alone().bootstrap(|bootstrap| bootstrap.wait_to_be_added = true));
-    for leftover in ["state/file", "damaged/file", "0000000001.log"] {
+    for leftover in ["state/file", "corrupt/file", "0000000001.log"] {
         let path = dir.path().join(leftover);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, "data").unwrap();

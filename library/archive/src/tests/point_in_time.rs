@@ -207,7 +207,7 @@ fn encrypted_archive_reveals_dates_but_no_data() {
     }
     assert!(matches!(
         replay(&plain, RecoveryTarget::Newest),
-        Err(ArchiveError::OtherKey(_))
+        Err(ArchiveError::KeyMismatch(_))
     ));
     assert_eq!(
         replay(&archive, RecoveryTarget::Newest)

@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft_core::{Entry, EntryKind};
 use little_raft_tools::restore::Restoration;
 
@@ -79,7 +79,7 @@ impl Simulated {
             name: SegmentName::BEGIN,
             run: 2,
             until: START,
-            last: (Position::new(1, 1), START),
+            last: (LogId::new(1, 1), START),
             directories: vec![1, 2, 3],
             revision: 0,
             retention: 14 * DAY,
@@ -126,7 +126,7 @@ impl Simulated {
 
     fn write(&mut self) -> Entry {
         let time = self.end.until + self.segment_interval / WRITES_PER_SEGMENT;
-        let position = Position::new(self.end.last.0.index + 1, 1);
+        let position = LogId::new(self.end.last.0.index + 1, 1);
         let payload = Bytes::from(time.to_string());
         self.states
             .push((time, hash((self.state_at(time), &payload))));

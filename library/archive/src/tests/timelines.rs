@@ -94,7 +94,7 @@ fn other_members_restore_from_first_members_timeline() {
     );
     assert!(matches!(
         restore(2, "other", RecoveryTarget::BeginOf(timeline)),
-        Err(ArchiveError::OtherMembers(_))
+        Err(ArchiveError::MembersMismatch(_))
     ));
     assert_eq!(
         restore(2, "", RecoveryTarget::BeginOf(timeline)).expect("restore should succeed"),
@@ -148,7 +148,7 @@ fn wiped_cluster_with_same_id_gets_new_timeline() {
     let (list, cluster, last) = (
         old.list(),
         old.replica.status().cluster_id,
-        old.replica.status().last,
+        old.replica.status().last_index,
     );
     old.stop();
     // The new cluster's log is compacted, so comparing log entries cannot reveal that it is a

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use little_raft::error::ReadError;
-use little_raft::raw::{Position, RawStateMachine};
+use little_raft::raw::{LogId, RawStateMachine};
 use little_raft::storage::Entry;
 
 use super::Job;
@@ -11,8 +11,7 @@ use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::names::SegmentName;
 use crate::segment::{ChainEnd, Segment};
-use crate::time::cluster_time;
-use crate::time::{duration_nanos, nanos};
+use crate::time::{cluster_time, duration_nanos, nanos};
 use crate::timeline::Timeline;
 
 /// The idle interval is `IDLE` times `max_lag`, capped at `IDLE_MAX`. It is never shorter than
@@ -30,10 +29,10 @@ impl<M: RawStateMachine> Job<M> {
             .max(self.settings.max_lag)
     }
 
-    pub(super) fn entries(&self, first: u64, bytes_max: usize) -> Result<Vec<Entry>> {
+    pub(super) fn entries(&self, first: u64, max_bytes: usize) -> Result<Vec<Entry>> {
         Ok(self
             .bucket
-            .wait(self.replica.export_entries(first, bytes_max))??)
+            .wait(self.replica.export_entries(first, max_bytes))??)
     }
 
     /// Writes the first segment of a timeline, after checking that the store supports conditional
@@ -63,7 +62,7 @@ impl<M: RawStateMachine> Job<M> {
             // The entry at `index` has been compacted. Its timestamp is not needed, because later
             // writers will not be able to compare that entry with their logs either.
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
-                Some((Position::new(index, status.term), 0))
+                Some((LogId::new(index, status.term), 0))
             }
             entries => entries?.first().map(|entry| (entry.position, entry.time)),
         };
@@ -86,7 +85,7 @@ impl<M: RawStateMachine> Job<M> {
         name: SegmentName,
         run: u64,
         until: u64,
-        last: (Position, u64),
+        last: (LogId, u64),
         clock: ClockSample,
     ) -> Result<ChainEnd> {
         Ok(ChainEnd {

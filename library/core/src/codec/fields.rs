@@ -13,7 +13,7 @@ codec_enum! {
     EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Version = 3, Session = 4, Digest = 5, Wake = 6, Skip = 7 }
     Role as "member role" { Voter = 0, Learner = 1 }
     Rejection as "refusal" {
-        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, OtherVersion(version) = 4, Change(error) = 5, Gap(last) = 6,
+        NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, VersionMismatch(version) = 4, Change(error) = 5, Gap(last) = 6,
         Witness = 7, PrefixInUse = 8, ApplyPaused = 9,
     }
     Change as "change" {
@@ -22,7 +22,7 @@ codec_enum! {
         SetMetadata(id, metadata) = 8,
     }
     ChangeError as "change error" {
-        InProgress = 0, Unknown(id) = 1, Known(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
+        InProgress = 0, MemberNotFound(id) = 1, AlreadyMember(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
         Lagging(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
         NoQuorum(absent) = 8, Witness(id) = 9, NoEligibleLeader = 10, StillActive(id) = 11, NewerLog(id) = 12,
         Unconfirmed = 13,
@@ -31,7 +31,7 @@ codec_enum! {
 
 codec_struct! {
     ReplicaId { 0 }
-    Position { term, index }
+    LogId { term, index }
     Membership { version, members, timing, instance, token_hash }
     Timing { heartbeat, election }
     Identity { cluster, replica, directory_id, incarnation, initial_members }
@@ -56,7 +56,7 @@ impl Codec for Entry {
             .encode_as(self.kind.payload_format(format), out);
     }
     fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
-        let (position, kind) = <(Position, EntryKind)>::decode_as(format, input)?;
+        let (position, kind) = <(LogId, EntryKind)>::decode_as(format, input)?;
         if let flags @ 1.. = u8::decode(input)? {
             return Err(DecodeError::Unknown("entry flags", flags.into()));
         }
@@ -118,8 +118,8 @@ impl EntryKind {
 codec_struct! {
     Leases { longest, drift }
     Config {
-        cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, requests_readmission, seed, message_bytes_max,
-        in_flight_bytes_max, in_flight_messages_max, uncommitted_bytes_max, cache_bytes_max, apply_bytes_max, is_restored, token_hash
+        cluster, id, directory_id, incarnation, has_joined, timing, witness, leases, bootstrap_wait, requests_readmission, seed, max_message_bytes,
+        max_in_flight_bytes, max_in_flight_messages, max_uncommitted_bytes, max_cache_bytes, max_apply_bytes, is_restored, token_hash
     }
     Now { monotonic, wall }
     LeaderQuery { from, number, term, index, time, query }
@@ -127,33 +127,33 @@ codec_struct! {
         messages, write, acknowledgement, install, apply, rejected, reads, queries, answers, fetch, chunks, snapshot_replies, events
     }
     Write { number, hard_state, base, entries }
-    Fetch { to, first, last, bytes_max }
+    Fetch { to, first, last, max_bytes }
 }
 
 codec_enum! {
     State as "state" { Follower = 0, PreCandidate = 1, Candidate = 2, Leader = 3 }
     Input as "input" {
         Wake = 0, Message(message) = 1, Unreachable(peer) = 2, Propose { number, proposal } = 3, Read(ticket) = 4,
-        Query(number, query) = 5, Answer(query, answer) = 6, Flushed(write) = 7, Applied(index) = 8,
+        Query(number, query) = 5, Answer(query, answer) = 6, Synced(write) = 7, Applied(index) = 8,
         Fetched(to, entries) = 9, SetTiming(timing) = 10, Compact(index) = 11, SnapshotStored(base) = 12,
         HasDiskSpace(has_disk_space) = 13, TransferLeadership(to) = 14, ApplyStalled(is_stalled) = 15, ApplyPaused(is_paused) = 16, FoundOriginal(peer) = 17,
         Crashed(peer) = 18
     }
     Apply as "batch" { Nothing = 0, Entries(slices) = 1, Stored { first, last } = 2 }
     RaftEvent as "event" {
-        Leadership { term, leader, state } = 0, Campaigns(campaign) = 1, VoteRejected(candidate, reason) = 2,
-        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, Diverged(at) = 6, StaleStart = 7, Matches(member) = 8,
+        Leadership { term, leader, state } = 0, ElectionStarted(campaign) = 1, VoteRejected(candidate, reason) = 2,
+        SteppedDown(reason) = 3, Removed = 4, Replaced(version) = 5, ClusterLostEntries(at) = 6, StaleIncarnation = 7, FollowerMatched(member) = 8,
         LostEntries(member, at) = 9, WitnessMismatch = 10, Ignored(from, reason) = 11, Duplicate(peer) = 12,
         RolledBack = 13
     }
     Campaign as "campaign" { Silence(leader, time) = 0, Transfer(leader) = 1, Crash(leader) = 2 }
     VoteRejection as "vote rejection reason" { HasLeader(leader) = 0, StaleLog(last) = 1, StaleTerm = 2, Voted(other) = 3, MayNotVote = 4 }
     StepDown as "step-down reason" {
-        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5, OtherLeader(rival) = 6
+        Transferred(to) = 0, HigherTerm(by) = 1, NoContact = 2, SlowDisk = 3, NoProgress = 4, NotAVoter = 5, RivalLeader(rival) = 6
     }
     IgnoreReason as "ignore reason" {
-        OtherRecipient = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4,
-        OtherInstance = 5,
+        RecipientMismatch = 0, SenderDirectoryId = 1, RecipientDirectoryId = 2, StaleIncarnation = 3, DistantTerm = 4,
+        InstanceMismatch = 5,
         RolledBack = 6
     }
 }

@@ -29,11 +29,11 @@ impl Common {
         let config = &self.config;
         let recipient = (message.cluster, message.to);
         if recipient != (config.cluster, config.id) || message.from == config.id {
-            return Err(IgnoreReason::OtherRecipient);
+            return Err(IgnoreReason::RecipientMismatch);
         }
         let instances = self.instance().zip(message.instance);
         if instances.is_some_and(|(own, other)| own != other) {
-            return Err(IgnoreReason::OtherInstance);
+            return Err(IgnoreReason::InstanceMismatch);
         }
         Ok(())
     }

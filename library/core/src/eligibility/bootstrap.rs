@@ -74,7 +74,7 @@ impl Common {
     pub(crate) fn notify_if_replaced(&mut self, to: ReplicaId, directory_id: u64) {
         let membership = self.log.membership_at(self.committed);
         let member = membership.member(to);
-        if member.is_some_and(|member| !member.may_be(directory_id)) {
+        if member.is_some_and(|member| !member.matches_directory(directory_id)) {
             let replaced = Body::Replaced(membership.version);
             self.send_to_directory(to, directory_id, replaced);
         }

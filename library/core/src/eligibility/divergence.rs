@@ -16,11 +16,11 @@
 
 use super::MemberStatus;
 use crate::raft::{Common, Raft};
-use crate::{Position, RaftEvent};
+use crate::{LogId, RaftEvent};
 
 impl Common {
     /// Returns whether an entry at this position conflicts with the locally committed entries.
-    pub(crate) fn contradicts(&self, position: Position) -> bool {
+    pub(crate) fn contradicts(&self, position: LogId) -> bool {
         let known = self.log.base().index..=self.committed;
         known.contains(&position.index) && !self.log.contains(position)
     }
@@ -28,7 +28,7 @@ impl Common {
     /// Reports why the replica has halted, once that is durable.
     pub(crate) fn report_halt(&mut self) {
         let event = match self.status {
-            MemberStatus::Diverged { at } => RaftEvent::Diverged(at),
+            MemberStatus::Diverged { at } => RaftEvent::ClusterLostEntries(at),
             MemberStatus::RolledBack => RaftEvent::RolledBack,
             _ => return,
         };
@@ -40,7 +40,7 @@ impl Common {
 
 impl Raft {
     /// Records that the leader's entry at this position conflicts with a committed entry.
-    pub(crate) fn diverge(&mut self, at: Position) {
+    pub(crate) fn diverge(&mut self, at: LogId) {
         self.halt(MemberStatus::Diverged { at });
     }
 

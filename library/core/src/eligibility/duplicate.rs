@@ -31,7 +31,7 @@ impl Common {
         // The other cluster has the same evidence against this one, unless it has a member and
         // a history of changes that this one lacks.
         let own = self.log.membership();
-        let is_rebound = |sender: &Member| !sender.may_be(message.from_directory_id);
+        let is_rebound = |sender: &Member| !sender.matches_directory(message.from_directory_id);
         let is_mutual = own.member(message.from).is_some_and(is_rebound)
             || (own.members.len() > 1 && own.version >= message.bound_in);
         if has_bootstrapped && is_younger && is_replaced && !is_mutual {

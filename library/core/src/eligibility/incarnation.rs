@@ -50,7 +50,7 @@ impl Common {
         if is_later(incarnation, self.config.incarnation) {
             let step = 1 + self.random.below(STEP_MAX);
             self.config.incarnation = incarnation.wrapping_add(step);
-            self.out.events.push(RaftEvent::StaleStart);
+            self.out.events.push(RaftEvent::StaleIncarnation);
         }
     }
 }

@@ -17,12 +17,12 @@
 //! undetected, and `divergence.rs` protects the last copy.
 
 use crate::raft::Common;
-use crate::{Position, RaftEvent, Vote};
+use crate::{LogId, RaftEvent, Vote};
 
 impl Common {
     /// Compares the log with the index that this replica has acknowledged to the current leader.
     pub(crate) fn update_lost(&mut self, acknowledged: Option<u64>) {
-        let by_this_leader = acknowledged.map(|index| Position::new(index, self.term));
+        let by_this_leader = acknowledged.map(|index| LogId::new(index, self.term));
         let by_earlier_leader = self.lost_up_to.filter(|at| at.term < self.term);
         let lost_up_to = by_this_leader
             .or(by_earlier_leader)

@@ -21,12 +21,11 @@ mod rollback;
 
 use alloc::collections::BTreeSet;
 
+use crate::raft::Common;
+use crate::{HardState, LogId, ReplicaId, codec_enum};
 pub(crate) use admission::Peer;
 pub use instance::InstanceId;
 pub use readmission::DEMOTION_SILENCE;
-
-use crate::raft::Common;
-use crate::{HardState, Position, ReplicaId, codec_enum};
 
 /// The status of this replica in its cluster. The last three cases are persisted in [`HardState`],
 /// and the others are derived again after a restart.
@@ -47,7 +46,7 @@ pub(crate) enum MemberStatus {
     /// The membership with this version binds this replica's id to an earlier data directory.
     Wiped { version: u64 },
     /// The leader's entry at this position conflicts with a locally committed entry.
-    Diverged { at: Position },
+    Diverged { at: LogId },
     /// The data directory is an outdated copy.
     RolledBack,
 }
@@ -89,7 +88,7 @@ impl MemberStatus {
         matches!(self, Self::Diverged { .. } | Self::RolledBack)
     }
 
-    pub(crate) fn diverged_at(&self) -> Option<Position> {
+    pub(crate) fn diverged_at(&self) -> Option<LogId> {
         let Self::Diverged { at } = *self else {
             return None;
         };
@@ -106,7 +105,8 @@ impl Common {
         let own = membership.member(self.config.id);
         // The log or the state may still describe an earlier data directory with this id, which
         // may even have been the only voter.
-        let is_of_another = own.is_some_and(|member| !member.may_be(self.config.directory_id));
+        let is_of_another =
+            own.is_some_and(|member| !member.matches_directory(self.config.directory_id));
         match self.status {
             MemberStatus::Joining if own.is_none() => Rights::Vote,
             MemberStatus::Joining | MemberStatus::Member if is_of_another => Rights::Vote,

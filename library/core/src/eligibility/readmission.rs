@@ -22,7 +22,7 @@ use super::MemberStatus;
 use crate::leader::Leader;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Change, ChangeError, Message, Position, ReplicaId};
+use crate::{Change, ChangeError, LogId, Message, ReplicaId};
 
 /// The number of configured election timeouts for which a member must be silent before it is
 /// demoted, because the request may come from a copy of a member that is still running. The silence
@@ -81,7 +81,7 @@ impl Leader {
         &self,
         common: &Common,
         id: ReplicaId,
-        last: Position,
+        last: LogId,
     ) -> Result<(), ChangeError> {
         let minimum = u64::from(DEMOTION_SILENCE) * common.config.timing.election_nanos();
         let is_active = self.progress.get(&id).is_none_or(|peer| {

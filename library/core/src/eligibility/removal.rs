@@ -11,7 +11,7 @@ use crate::{Member, RaftEvent, ReplicaId};
 
 impl Member {
     /// Returns whether this member is either unbound or bound to `directory_id`.
-    pub fn may_be(&self, directory_id: u64) -> bool {
+    pub fn matches_directory(&self, directory_id: u64) -> bool {
         self.directory_id
             .is_none_or(|bound_to| bound_to == directory_id)
     }
@@ -23,7 +23,7 @@ impl Common {
         let committed = self.log.memberships_up_to(self.committed);
         let mut own = committed.filter_map(|membership| membership.member(self.config.id));
         if self.status == MemberStatus::Joining
-            && own.any(|member| member.may_be(self.config.directory_id))
+            && own.any(|member| member.matches_directory(self.config.directory_id))
         {
             self.status = MemberStatus::Member;
         }

@@ -41,7 +41,7 @@ impl Raft {
                 common
                     .out
                     .events
-                    .push(RaftEvent::SteppedDown(StepDown::OtherLeader(rival)));
+                    .push(RaftEvent::SteppedDown(StepDown::RivalLeader(rival)));
                 // The higher term deposes the rival too.
                 self.become_follower(self.common.term + 1, None);
             }

@@ -1,12 +1,12 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::{EntryKind, Position};
+use crate::{EntryKind, LogId};
 
 /// Returns chunks with the given lengths, starting at index 1.
 fn chunks_of(lengths: &[u64]) -> Chunks {
     let entry = |index| Entry {
-        position: Position::new(index, 1),
+        position: LogId::new(index, 1),
         proposal: 0,
         kind: EntryKind::Noop,
         time: 0,
@@ -24,8 +24,8 @@ fn chunks_of(lengths: &[u64]) -> Chunks {
 #[test]
 fn complete_chunks_are_shared_and_partial_ones_copied() {
     let mut chunks = chunks_of(&[20, 20, 3, 20]);
-    let mut share = |first: u64, last, count_max: usize| {
-        let shared = chunks.share(first, last, count_max * Entry::OVERHEAD_BYTES);
+    let mut share = |first: u64, last, max_count: usize| {
+        let shared = chunks.share(first, last, max_count * Entry::OVERHEAD_BYTES);
         let indices = shared.iter().flat_map(|chunk| chunk.iter());
         let indices: Vec<u64> = indices.map(|entry| entry.position.index).collect();
         let end = first + indices.len() as u64;

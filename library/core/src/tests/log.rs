@@ -9,7 +9,7 @@ use crate::random::Random;
 
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: 0,
         kind: EntryKind::Command,
         time: 0,
@@ -20,7 +20,7 @@ fn entry(index: u64, term: u64, bytes: usize) -> Entry {
 
 fn base_at(index: u64, term: u64) -> SnapshotMeta {
     SnapshotMeta {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         ..SnapshotMeta::default()
     }
 }
@@ -41,7 +41,7 @@ fn with(terms: &[u64]) -> Log {
 /// records the ids of its entries.
 #[derive(Default)]
 struct Model {
-    base: Position,
+    base: LogId,
     entries: Vec<(u64, Entry)>,
     names: u64,
     writes: Vec<(u64, Vec<u64>)>,
@@ -50,12 +50,12 @@ struct Model {
 }
 
 impl Model {
-    fn last(&self) -> Position {
+    fn last(&self) -> LogId {
         let last = self.entries.last().map(|(_, entry)| entry.position);
         last.unwrap_or(self.base)
     }
 
-    fn at(&self, index: u64) -> Option<Position> {
+    fn at(&self, index: u64) -> Option<LogId> {
         let positions = self.entries.iter().map(|(_, entry)| entry.position);
         let mut positions = positions.chain([self.base]);
         positions.find(|position| position.index == index)
@@ -66,7 +66,7 @@ impl Model {
         self.base.index + self.entries.iter().take_while(is_durable).count() as u64
     }
 
-    fn floor(&self, limit: Position) -> Position {
+    fn floor(&self, limit: LogId) -> LogId {
         (self.base.index..=limit.index)
             .rev()
             .filter_map(|index| self.at(index))
@@ -84,7 +84,7 @@ impl Model {
             .retain(|(_, entry)| entry.position.index < index);
     }
 
-    fn begin_at(&mut self, base: Position) {
+    fn begin_at(&mut self, base: LogId) {
         if self.at(base.index) != Some(base) {
             self.entries.clear();
         }
@@ -111,7 +111,7 @@ impl Model {
         self.writes.retain(|(write, _)| *write > number);
     }
 
-    fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Vec<Entry> {
+    fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Vec<Entry> {
         let mut bytes = 0;
         let mut wanted = Vec::new();
         for (_, entry) in &self.entries {
@@ -120,7 +120,7 @@ impl Model {
                 continue;
             }
             bytes += entry.bytes();
-            if index != first && bytes > bytes_max {
+            if index != first && bytes > max_bytes {
                 break;
             }
             wanted.push(entry.clone());
@@ -172,7 +172,7 @@ impl Pair {
                 let term = self.model.at(index).map_or(last.term, |at| at.term);
                 let term = term + self.random.below(4) / 3;
                 self.log.begin_after(&base_at(index, term));
-                self.model.begin_at(Position::new(index, term));
+                self.model.begin_at(LogId::new(index, term));
             }
             6 | 7 if self.log.has_unwritten() => {
                 self.number += 1;
@@ -201,7 +201,7 @@ impl Pair {
             assert_eq!(self.log.term_at(index), term, "term at {index}");
         }
         for index in base.index..last.index + 3 {
-            let limit = Position::new(index, self.random.below(last.term + 2));
+            let limit = LogId::new(index, self.random.below(last.term + 2));
             assert_eq!(
                 self.log.find_conflict_by_term(limit),
                 self.model.floor(limit),
@@ -217,14 +217,14 @@ impl Pair {
             "entries that are not durable must be cached"
         );
         let (first, last) = (self.between(begin, end + 1), self.between(begin, end + 1));
-        let bytes_max = self.random.below(300) as usize;
-        let cached = self.log.cached(first, bytes_max);
+        let max_bytes = self.random.below(300) as usize;
+        let cached = self.log.cached(first, max_bytes);
         assert_eq!(cached.is_some(), first >= self.log.cached_from());
         if let Some(cached) = cached {
-            let wanted = self.model.entries(first, end, bytes_max);
+            let wanted = self.model.entries(first, end, max_bytes);
             assert_eq!(
                 *cached, wanted,
-                "entries from {first}, limited to {bytes_max} bytes"
+                "entries from {first}, limited to {max_bytes} bytes"
             );
         }
         let from = first.max(self.log.cached_from());
@@ -272,7 +272,7 @@ fn p42_conflicting_snapshot_invalidates_pending_writes() {
     let mut log = with(&[1, 1, 1, 1]);
     log.take_unwritten(1);
     log.begin_after(&base_at(2, 3));
-    assert_eq!(log.last(), Position::new(2, 3));
+    assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
     log.flushed(1);
     assert_eq!(log.durable(), 2, "the write contained a different entry 3");
@@ -282,16 +282,12 @@ fn p42_conflicting_snapshot_invalidates_pending_writes() {
 fn conflict_search_skips_entire_terms() {
     let log = with(&[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
     let rows = [
-        ("there", Position::new(10, 6), Position::new(10, 6)),
-        ("beyond the end", Position::new(12, 7), Position::new(10, 6)),
-        ("an earlier term", Position::new(10, 5), Position::new(7, 5)),
-        ("between terms", Position::new(9, 3), Position::new(3, 1)),
-        ("within a term", Position::new(5, 4), Position::new(5, 4)),
-        (
-            "before the first entry",
-            Position::new(9, 0),
-            Position::new(0, 0),
-        ),
+        ("there", LogId::new(10, 6), LogId::new(10, 6)),
+        ("beyond the end", LogId::new(12, 7), LogId::new(10, 6)),
+        ("an earlier term", LogId::new(10, 5), LogId::new(7, 5)),
+        ("between terms", LogId::new(9, 3), LogId::new(3, 1)),
+        ("within a term", LogId::new(5, 4), LogId::new(5, 4)),
+        ("before the first entry", LogId::new(9, 0), LogId::new(0, 0)),
     ];
     for (row, limit, floor) in rows {
         assert_eq!(log.find_conflict_by_term(limit), floor, "{row}");
@@ -303,7 +299,7 @@ fn cache_respects_size_limit_but_returns_one_entry() {
     let mut log = empty();
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
-    let mut count = |first, bytes_max| log.cached(first, bytes_max).map(|some| some.len());
+    let mut count = |first, max_bytes| log.cached(first, max_bytes).map(|some| some.len());
     assert_eq!(
         count(1, 0),
         Some(1),
@@ -359,8 +355,8 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
         }
     }
     assert_eq!(applied.terms.len(), SnapshotMeta::TERMS_MAX);
-    assert_eq!(applied.position_at(60), Some(Position::new(60, 30)));
-    assert_eq!(applied.position_at(29), Some(Position::new(29, 15)));
+    assert_eq!(applied.position_at(60), Some(LogId::new(60, 30)));
+    assert_eq!(applied.position_at(29), Some(LogId::new(29, 15)));
     assert_eq!(
         applied.position_at(28),
         None,

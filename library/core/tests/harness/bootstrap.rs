@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    Config, HardState, Identity, Input, InstanceId, Leases, Member, Membership, Position,
-    ReplicaId, SnapshotMeta, Vote,
+    Config, HardState, Identity, Input, InstanceId, Leases, LogId, Member, Membership, ReplicaId,
+    SnapshotMeta, Vote,
 };
 
 use super::machine::{Disk, Machine};
@@ -45,14 +45,14 @@ impl World {
             };
             let mut config = Config::new(&identity);
             let limit = |name| words.number(name).map(|limit| limit as usize);
-            config.in_flight_messages_max = limit("window").unwrap_or(256);
-            config.in_flight_bytes_max =
-                limit("window_bytes").unwrap_or(config.in_flight_bytes_max);
-            config.message_bytes_max = limit("message").unwrap_or(config.message_bytes_max);
-            config.cache_bytes_max = limit("cache").unwrap_or(config.cache_bytes_max);
-            config.apply_bytes_max = limit("apply").unwrap_or(config.apply_bytes_max);
-            config.uncommitted_bytes_max =
-                limit("uncommitted").unwrap_or(config.uncommitted_bytes_max);
+            config.max_in_flight_messages = limit("window").unwrap_or(256);
+            config.max_in_flight_bytes =
+                limit("window_bytes").unwrap_or(config.max_in_flight_bytes);
+            config.max_message_bytes = limit("message").unwrap_or(config.max_message_bytes);
+            config.max_cache_bytes = limit("cache").unwrap_or(config.max_cache_bytes);
+            config.max_apply_bytes = limit("apply").unwrap_or(config.max_apply_bytes);
+            config.max_uncommitted_bytes =
+                limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
             config.witness = is_witness(id);
             config.bootstrap_wait = words.option("asks").map_or(Duration::ZERO, time);
             config.leases = words.option("lease").map(|longest| Leases {
@@ -60,7 +60,7 @@ impl World {
                 drift: Duration::ZERO,
             });
             let base = SnapshotMeta {
-                position: Position::default(),
+                position: LogId::default(),
                 membership: Membership {
                     instance: words.option("new").is_none().then_some(INSTANCE),
                     ..Membership::initial(initial_members.clone())

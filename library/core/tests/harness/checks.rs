@@ -1,9 +1,7 @@
 //! Safety properties that are checked in every scenario.
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
-use little_raft_core::{
-    Entry, Member, Membership, Message, Position, Raft, ReplicaId, Role, State,
-};
+use little_raft_core::{Entry, LogId, Member, Membership, Message, Raft, ReplicaId, Role, State};
 
 use super::world::World;
 
@@ -41,7 +39,7 @@ impl World {
                     *first, term,
                     "replica {id} committed a different entry at index {index}"
                 ),
-                None => self.check_durable(raft, Position::new(index, term)),
+                None => self.check_durable(raft, LogId::new(index, term)),
             }
             self.committed.insert(index, term);
         }
@@ -50,7 +48,7 @@ impl World {
     /// Checks that a committed entry is durable on a majority, or on both majorities of a joint
     /// configuration. The check runs only for leaders, because only leaders commit entries by
     /// counting replicas.
-    fn check_durable(&self, raft: &Raft, position: Position) {
+    fn check_durable(&self, raft: &Raft, position: LogId) {
         if raft.state() != State::Leader {
             return;
         }

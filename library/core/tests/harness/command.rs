@@ -70,9 +70,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 use little_raft_core::{
-    Change, EntryKind, Input, Message, Position, Proposal, ReplicaId, State, Timing,
+    Change, EntryKind, Input, LogId, Message, Proposal, ReplicaId, State, Timing,
 };
 
 use super::parse::{Words, altered, change, number, start, time};
@@ -333,7 +333,7 @@ impl World {
             Some(&"urgent") => {
                 let all = std::mem::take(waiting).into_iter();
                 let (urgent, others): (VecDeque<_>, _) =
-                    all.partition(|message| message.class() == Class::Urgent);
+                    all.partition(|message| message.class() == MessageClass::Urgent);
                 *waiting = others;
                 urgent.into()
             }
@@ -427,7 +427,7 @@ impl World {
             };
             let first = raft.base().index.max(1);
             let log = (first..=raft.last().index)
-                .filter_map(|index| raft.term_at(index).map(|term| Position::new(index, term)));
+                .filter_map(|index| raft.term_at(index).map(|term| LogId::new(index, term)));
             let log = transcript::positions(log);
             let (term, committed, durable) = (raft.term(), raft.committed(), raft.durable());
             let line = format!(

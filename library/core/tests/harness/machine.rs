@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use little_raft_core::message::{Body, Content, InstallSnapshot};
 use little_raft_core::{
-    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, Message, Now, Outputs,
-    Position, Raft, ReplicaId, Restored, SnapshotMeta, Write,
+    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, Message, Now,
+    Outputs, Raft, ReplicaId, Restored, SnapshotMeta, Write,
 };
 
 /// The durable state.
@@ -17,7 +17,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    pub fn last(&self) -> Position {
+    pub fn last(&self) -> LogId {
         let last = self.entries.last().map(|entry| entry.position);
         last.unwrap_or(self.base.position)
     }
@@ -36,8 +36,8 @@ impl Disk {
     }
 
     fn begin_at(&mut self, base: SnapshotMeta) {
-        let Position { index, term } = base.position;
-        let is_there = |entry: &Entry| entry.position == Position::new(index, term);
+        let LogId { index, term } = base.position;
+        let is_there = |entry: &Entry| entry.position == LogId::new(index, term);
         if self.entries.iter().any(is_there) {
             self.entries.retain(|entry| entry.position.index > index);
         } else {
@@ -71,7 +71,7 @@ impl Disk {
     }
 
     /// Returns whether the disk has this entry or a snapshot that covers it.
-    pub fn holds(&self, position: Position) -> bool {
+    pub fn holds(&self, position: LogId) -> bool {
         let mut entries = self.entries.iter();
         position.index <= self.base.position.index
             || entries.any(|entry| entry.position == position)
@@ -209,7 +209,7 @@ impl Machine {
             let number = write.number;
             self.disk.keep(write);
             self.acknowledgement = reply.or(self.acknowledgement.take());
-            self.step(Input::Flushed(number));
+            self.step(Input::Synced(number));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
-    ChangeError, Entry, EntryKind, Member, Position, RaftEvent, Rejection, Role, State, StepDown,
+    ChangeError, Entry, EntryKind, LogId, Member, RaftEvent, Rejection, Role, State, StepDown,
     VoteRejection,
 };
 use little_raft_dashboard::frame::{self, Kind, MemberRole, Text};
@@ -79,7 +79,7 @@ pub fn event(event: &RaftEvent) -> Option<(Kind, Text)> {
             format!("steps down: {} has a higher term", name(by.0)),
             format!("不再担任领导者：{} 的任期更高", name(by.0)),
         ),
-        RaftEvent::Diverged(at) => {
+        RaftEvent::ClusterLostEntries(at) => {
             let text = Text {
                 en: format!(
                     "detects that the leader's entry {} conflicts with its own committed entry",
@@ -128,9 +128,9 @@ pub fn applied(entry: &Entry) -> Option<(Kind, Text)> {
 }
 
 /// Returns the description of a proposal's outcome.
-pub fn proposed(what: &str, answer: &Result<Position, Rejection>) -> Option<(Kind, Text)> {
+pub fn proposed(what: &str, answer: &Result<LogId, Rejection>) -> Option<(Kind, Text)> {
     match answer {
-        Ok(Position { index, .. }) => {
+        Ok(LogId { index, .. }) => {
             let (en, zh) = proposal(what);
             let en = format!("appends entry {index}: {en}");
             Some(data(en, format!("写入条目 {index}：{zh}")))

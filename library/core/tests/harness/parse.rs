@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::message::Body;
-use little_raft_core::{
-    Change, Entry, EntryKind, Member, Message, Position, ReplicaId, Role, Timing,
-};
+use little_raft_core::{Change, Entry, EntryKind, LogId, Member, Message, ReplicaId, Role, Timing};
 
 /// The words of a command, and its `name=value` options.
 pub struct Words<'a> {
@@ -127,16 +125,16 @@ pub fn change(word: &str) -> Change {
     }
 }
 
-pub fn position(word: &str) -> Position {
+pub fn position(word: &str) -> LogId {
     let (index, term) = word
         .split_once('@')
         .expect("position should have the form 5@2");
-    Position::new(number(index), number(term))
+    LogId::new(number(index), number(term))
 }
 
 pub fn entry(index: u64, term: u64) -> Entry {
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: 0,
         kind: EntryKind::Command,
         time: index,

@@ -2,15 +2,15 @@
 
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 use little_raft_core::{
-    Campaign, Entry, EntryKind, Membership, Message, Position, RaftEvent, Rejection, Role, State,
+    Campaign, Entry, EntryKind, LogId, Membership, Message, RaftEvent, Rejection, Role, State,
     VoteRejection, Write,
 };
 
 use super::world::Rounds;
 
 /// Formats positions as `3@1-5@1,6@2`, merging consecutive positions of the same term.
-pub fn positions(positions: impl Iterator<Item = Position>) -> String {
-    let mut runs: Vec<(Position, Position)> = Vec::new();
+pub fn positions(positions: impl Iterator<Item = LogId>) -> String {
+    let mut runs: Vec<(LogId, LogId)> = Vec::new();
     for position in positions {
         match runs.last_mut() {
             Some((_, last)) if last.term == position.term && last.index + 1 == position.index => {
@@ -191,7 +191,7 @@ pub fn event(event: &RaftEvent) -> String {
             (State::Follower, Some(leader)) => format!("follows {leader}, term {term}"),
             (State::Follower, None) => format!("has no leader, term {term}"),
         },
-        RaftEvent::Campaigns(reason) => match reason {
+        RaftEvent::ElectionStarted(reason) => match reason {
             Campaign::Silence(None, _) => "times out without a leader".into(),
             Campaign::Silence(Some(leader), _) => format!("times out waiting for leader {leader}"),
             other => format!("starts an election: {other:?}"),
@@ -205,8 +205,8 @@ pub fn event(event: &RaftEvent) -> String {
         RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
         RaftEvent::Removed => "is removed".into(),
         RaftEvent::Replaced(version) => format!("is replaced in membership v{version}"),
-        RaftEvent::Diverged(at) => format!("diverges from the leader at {at}"),
-        RaftEvent::StaleStart => "raises its incarnation number".into(),
+        RaftEvent::ClusterLostEntries(at) => format!("diverges from the leader at {at}"),
+        RaftEvent::StaleIncarnation => "raises its incarnation number".into(),
         RaftEvent::LostEntries(id, at) => format!("detects that {id} has lost entries up to {at}"),
         RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
         other => format!("{other:?}"),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use little_raft_core::message::{Body, Class};
+use little_raft_core::message::{Body, MessageClass};
 use little_raft_core::{Apply, Input, Message, RaftEvent, State};
 
 use super::machine::Machine;
@@ -153,14 +153,16 @@ impl World {
         let before = self.machine(id).disk_after_writes().hard_state;
         let outputs = self.machine(id).outputs();
         let mut inputs = Vec::new();
-        // Omit `Matches`, which every new leader reports for every follower.
-        let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::Matches(_));
+        // Omit `FollowerMatched`, which every new leader reports for every follower.
+        let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::FollowerMatched(_));
         for event in outputs.events.iter().filter(is_told) {
             let line = format!("{id} {}", transcript::event(event));
             self.record_event(id, narration::event(event));
             match event {
-                RaftEvent::Matches(_) => {}
-                RaftEvent::Campaigns(_) | RaftEvent::VoteRejected(..) => self.print_detail(line),
+                RaftEvent::FollowerMatched(_) => {}
+                RaftEvent::ElectionStarted(_) | RaftEvent::VoteRejected(..) => {
+                    self.print_detail(line)
+                }
                 _ => self.print(line),
             }
         }
@@ -288,7 +290,7 @@ impl World {
         self.check_persisted(&message);
         let link = (message.from.0, message.to.0);
         let said = transcript::message(&message, &mut self.rounds);
-        let is_bulk = message.class() == Class::Bulk && self.cut_bulk.contains(&link);
+        let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);
         let lost = self.cut.contains(&link) || is_bulk;
         self.record_sent(&message, lost);
         if !lost {

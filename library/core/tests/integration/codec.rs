@@ -10,8 +10,8 @@ use little_raft_core::message::{
 };
 use little_raft_core::{
     Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, InstanceId,
-    Member, Membership, Message, Position, Proposal, Rejection, ReplicaId, Role, SnapshotMeta,
-    Timing, Vote,
+    LogId, Member, Membership, Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
+    Vote,
 };
 
 /// A generator of random values of all types.
@@ -60,8 +60,8 @@ impl Any {
         ReplicaId(self.number())
     }
 
-    fn position(&mut self) -> Position {
-        Position::new(self.number(), self.number())
+    fn position(&mut self) -> LogId {
+        LogId::new(self.number(), self.number())
     }
 
     fn payload(&mut self) -> Bytes {
@@ -138,8 +138,8 @@ impl Any {
     fn rejection(&mut self) -> Rejection {
         let error = match self.below(13) {
             0 => ChangeError::InProgress,
-            1 => ChangeError::Unknown(self.id()),
-            2 => ChangeError::Known(self.id()),
+            1 => ChangeError::MemberNotFound(self.id()),
+            2 => ChangeError::AlreadyMember(self.id()),
             3 => ChangeError::AddressInUse(self.address(), self.id()),
             4 => ChangeError::NoVoters,
             5 => ChangeError::Lagging(self.id(), self.maybe(Self::number)),
@@ -156,7 +156,7 @@ impl Any {
             1 => Rejection::Transferring,
             2 => Rejection::Busy,
             3 => Rejection::DiskFull,
-            4 => Rejection::OtherVersion(self.number()),
+            4 => Rejection::VersionMismatch(self.number()),
             5 => Rejection::Gap(self.number()),
             6 => Rejection::Witness,
             7 => Rejection::PrefixInUse,
@@ -184,10 +184,10 @@ impl Any {
     }
 
     fn base(&mut self) -> SnapshotMeta {
-        let Position { index, term } = self.position();
+        let LogId { index, term } = self.position();
         SnapshotMeta {
             // The highest bit of the term is a flag.
-            position: Position::new(index, term >> 1),
+            position: LogId::new(index, term >> 1),
             membership: Membership {
                 token_hash: self.maybe(Self::number),
                 version: self.number(),
@@ -407,7 +407,7 @@ fn p48_random_bytes_never_panic() {
 
 fn golden_entry() -> Entry {
     Entry {
-        position: Position::new(5, 2),
+        position: LogId::new(5, 2),
         proposal: 0x1111_1111_0000_0007,
         kind: EntryKind::Command,
         time: 0x0102_0304_0506_0708,
@@ -458,7 +458,7 @@ fn message_encoding_is_stable() {
                 round: 0x13,
                 estimate: 0x14,
             },
-            prev: Position::new(4, 1),
+            prev: LogId::new(4, 1),
             committed: 3,
             compact_to: 2,
             time: 0,

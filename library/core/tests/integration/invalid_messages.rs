@@ -10,7 +10,7 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Codec, Config, Entry, EntryKind, Fetch, Input, Member, Membership, Message, Now, Position,
+    Codec, Config, Entry, EntryKind, Fetch, Input, LogId, Member, Membership, Message, Now,
     Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 
@@ -33,7 +33,7 @@ impl TestReplica {
         let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
         let identity = identity(1, &initial_members);
         let base = SnapshotMeta {
-            position: Position::default(),
+            position: LogId::default(),
             membership: Membership::initial(initial_members),
             ..SnapshotMeta::default()
         };
@@ -71,7 +71,7 @@ impl TestReplica {
             self.sent
                 .extend(out.acknowledgement.map(|message| *message));
             let mut inputs = Vec::new();
-            inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
+            inputs.extend(out.write.map(|write| Input::Synced(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));
             self.chunks += out.chunks.len();
             let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
@@ -99,9 +99,9 @@ impl TestReplica {
     fn following() -> Self {
         let mut replica = Self::new();
         let entries = (1..=3).map(|index| entry(index, 5)).collect();
-        replica.receive(2, 5, append(Position::default(), entries));
+        replica.receive(2, 5, append(LogId::default(), entries));
         assert_eq!(replica.raft.leader(), Some(ReplicaId(2)));
-        assert_eq!(replica.raft.last(), Position::new(3, 5));
+        assert_eq!(replica.raft.last(), LogId::new(3, 5));
         replica
     }
 
@@ -132,7 +132,7 @@ impl TestReplica {
 
 fn entry(index: u64, term: u64) -> Entry {
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: 0,
         kind: EntryKind::Command,
         time: 0,
@@ -141,11 +141,11 @@ fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
-fn append(prev: Position, entries: Vec<Entry>) -> Body {
+fn append(prev: LogId, entries: Vec<Entry>) -> Body {
     append_and_commit(prev, entries, 0)
 }
 
-fn append_and_commit(prev: Position, entries: Vec<Entry>, committed: u64) -> Body {
+fn append_and_commit(prev: LogId, entries: Vec<Entry>, committed: u64) -> Body {
     Body::AppendEntries(AppendEntries {
         stamp: Stamp {
             number: 1,
@@ -162,7 +162,7 @@ fn append_and_commit(prev: Position, entries: Vec<Entry>, committed: u64) -> Bod
 
 #[test]
 fn malformed_entries_are_not_appended() {
-    let at = Position::new;
+    let at = LogId::new;
     let cases = [
         ("a gap after prev", at(3, 5), vec![entry(5, 5)]),
         (
@@ -205,12 +205,12 @@ fn malformed_entries_are_not_appended() {
 #[test]
 fn two_leaders_in_one_term_commit_only_existing_entries() {
     let mut replica = TestReplica::following();
-    let other = append_and_commit(Position::default(), vec![entry(1, 4)], u64::MAX);
+    let other = append_and_commit(LogId::default(), vec![entry(1, 4)], u64::MAX);
     replica.receive(3, 5, other);
-    assert_eq!(replica.raft.last(), Position::new(1, 4));
+    assert_eq!(replica.raft.last(), LogId::new(1, 4));
     assert_eq!(replica.raft.committed(), 1);
     replica.raft.check_invariants();
-    replica.receive(3, 5, append(Position::new(3, 5), vec![entry(4, 5)]));
+    replica.receive(3, 5, append(LogId::new(3, 5), vec![entry(4, 5)]));
     replica.raft.check_invariants();
 }
 
@@ -219,11 +219,11 @@ fn two_leaders_in_one_term_commit_only_existing_entries() {
 #[test]
 fn entries_conflicting_with_committed_ones_are_not_verified() {
     let mut replica = TestReplica::following();
-    replica.receive(2, 5, append_and_commit(Position::new(3, 5), vec![], 3));
+    replica.receive(2, 5, append_and_commit(LogId::new(3, 5), vec![], 3));
     assert_eq!(replica.raft.committed(), 3);
     let others = (1..=9).map(|index| entry(index, 4)).collect();
-    replica.receive(2, 5, append_and_commit(Position::default(), others, 9));
-    assert_eq!(replica.raft.last(), Position::new(3, 5));
+    replica.receive(2, 5, append_and_commit(LogId::default(), others, 9));
+    assert_eq!(replica.raft.last(), LogId::new(3, 5));
     assert_eq!(replica.raft.committed(), 3);
     replica.raft.check_invariants();
 }
@@ -262,7 +262,7 @@ fn invalid_snapshot_is_not_stored() {
         let chunk = InstallSnapshot {
             number: 1,
             base: SnapshotMeta {
-                position: Position::new(index, term),
+                position: LogId::new(index, term),
                 ..SnapshotMeta::default()
             },
             content: Content::Streamed(1),
@@ -312,8 +312,8 @@ fn invalid_membership_is_not_appended() {
             payload: impossible.to_bytes(),
             ..entry(4, 5)
         };
-        replica.receive(2, 5, append(Position::new(3, 5), vec![entry]));
-        assert_eq!(replica.raft.last(), Position::new(3, 5));
+        replica.receive(2, 5, append(LogId::new(3, 5), vec![entry]));
+        assert_eq!(replica.raft.last(), LogId::new(3, 5));
         assert_ne!(replica.raft.membership(), &impossible);
         assert!(replica.raft.deadline().unwrap() < 10 * SECOND);
     }
@@ -343,9 +343,9 @@ impl Any {
         }
     }
 
-    fn position(&mut self, raft: &Raft) -> Position {
+    fn position(&mut self, raft: &Raft) -> LogId {
         let last = raft.last();
-        Position::new(self.number(last.index), self.number(last.term))
+        LogId::new(self.number(last.index), self.number(last.term))
     }
 
     fn body(&mut self, raft: &Raft, received: Option<&Message>) -> Body {

@@ -11,8 +11,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Input, Member, Membership, Message, Now, Outputs,
-    Position, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now,
+    Outputs, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{identity, message};
@@ -32,10 +32,10 @@ fn replica(id: u64, terms: &[u64], now: Now) -> Raft {
 }
 
 fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
-    let mut runs: Vec<Position> = Vec::new();
+    let mut runs: Vec<LogId> = Vec::new();
     let mut tail = Vec::new();
     for (&term, index) in terms.iter().zip(1..) {
-        let position = Position::new(index, term);
+        let position = LogId::new(index, term);
         if runs.last().is_none_or(|run| run.term < term) {
             runs.push(position);
         }
@@ -55,7 +55,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
             ..HardState::default()
         },
         base: SnapshotMeta {
-            position: Position::default(),
+            position: LogId::default(),
             membership: Membership::initial(members),
             ..SnapshotMeta::default()
         },
@@ -91,7 +91,7 @@ fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
         );
         if let Some(write) = write {
             let write = write.number;
-            raft.step(now, Input::Flushed(write));
+            raft.step(now, Input::Synced(write));
         }
         if let Some(index) = apply.last() {
             raft.step(now, Input::Applied(index));
@@ -207,7 +207,7 @@ fn p16_stale_rejection_never_lowers_match_index() {
     let (leader, follower) = (runs(2, 9, 3), runs(1, 9, 3));
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config {
-        message_bytes_max: 1,
+        max_message_bytes: 1,
         ..config(1)
     };
     let mut first = replica_of(config, &leader, at(0));
@@ -296,7 +296,7 @@ fn invalid_timeouts_are_rejected() {
 #[test]
 fn p03_positions_order_by_term_then_index() {
     let rising = [(0, 0), (1, 1), (9, 1), (3, 2), (4, 2), (1, 3)];
-    let rising = rising.map(|(index, term)| Position::new(index, term));
+    let rising = rising.map(|(index, term)| LogId::new(index, term));
     assert!(rising.is_sorted_by(|a, b| a < b), "{rising:?}");
     assert_eq!(format!("{:?}", rising[3]), "3@2");
 }
@@ -345,7 +345,7 @@ fn fingerprints_differ_for_states_that_behave_differently() {
     };
     let leader = busy_leader(1000);
     let mut flushed = leader.clone();
-    flushed.step(at(0), Input::Flushed(3));
+    flushed.step(at(0), Input::Synced(3));
     flushed.outputs(at(0));
     let states = [
         ("untouched", later(0, Input::Wake)),
@@ -410,7 +410,7 @@ fn pending_apply_batches_are_bounded() {
             ends.extend(out.apply.last());
             waiting = out.messages.into_iter().map(|message| *message).collect();
             match out.write {
-                Some(write) => raft.step(now, Input::Flushed(write.number)),
+                Some(write) => raft.step(now, Input::Synced(write.number)),
                 None if waiting.is_empty() => break,
                 None => {}
             }
@@ -486,7 +486,7 @@ fn election_timeout_doubles_without_a_leader() {
         let vote = RequestVote {
             number: term,
             kind: VoteKind::Vote,
-            last: Position::new(1, 1),
+            last: LogId::new(1, 1),
             sent: 0,
             estimate: 0,
         };
@@ -500,7 +500,7 @@ fn election_timeout_doubles_without_a_leader() {
     }
     let append = AppendEntries {
         stamp: Stamp::default(),
-        prev: Position::new(1, 1),
+        prev: LogId::new(1, 1),
         committed: 0,
         compact_to: 0,
         time: 0,

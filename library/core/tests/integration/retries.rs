@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
 use little_raft_core::{
-    Config, EntryKind, HardState, Input, Member, Membership, Message, Now, Position, Proposal,
-    Raft, Restored, SnapshotMeta, State,
+    Config, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now, Proposal, Raft,
+    Restored, SnapshotMeta, State,
 };
 
 use crate::peer::{identity, message};
@@ -25,11 +25,11 @@ fn leader(base: u64) -> (Raft, Now) {
             ..HardState::default()
         },
         base: SnapshotMeta {
-            position: Position::new(base, u64::from(base > 0)),
+            position: LogId::new(base, u64::from(base > 0)),
             membership: Membership::initial(initial_members),
             ..SnapshotMeta::default()
         },
-        terms: vec![Position::new(base + 1, 1)],
+        terms: vec![LogId::new(base + 1, 1)],
         last: LAST,
         ..Restored::default()
     };
@@ -44,7 +44,7 @@ fn leader(base: u64) -> (Raft, Now) {
         let out = raft.outputs(now);
         if let Some(write) = out.write {
             let write = write.number;
-            raft.step(now, Input::Flushed(write));
+            raft.step(now, Input::Synced(write));
         }
         for message in out.messages {
             answer(&mut raft, now, *message);
@@ -72,7 +72,7 @@ fn answer(raft: &mut Raft, now: Now, request: Message) {
             applied: 0,
             outcome: AppendOutcome::Rejected {
                 prev: append.prev.index,
-                hint: Position::default(),
+                hint: LogId::default(),
             },
         }),
         _ => return,

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::peer::{identity, message};
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Stamp};
 use little_raft_core::{
-    Config, Entry, EntryKind, Input, Member, Membership, Now, Position, Raft, Restored,
-    SnapshotMeta,
+    Config, Entry, EntryKind, Input, LogId, Member, Membership, Now, Raft, Restored, SnapshotMeta,
 };
+
+use crate::peer::{identity, message};
 
 const NOW: Now = Now {
     monotonic: 0,
@@ -30,7 +30,7 @@ fn replica(witness: bool) -> Raft {
     config.witness = witness;
     config.bootstrap_wait = Duration::ZERO;
     let base = SnapshotMeta {
-        position: Position::default(),
+        position: LogId::default(),
         membership: Membership::initial(initial_members),
         ..SnapshotMeta::default()
     };
@@ -41,7 +41,7 @@ fn replica(witness: bool) -> Raft {
     let mut raft = Raft::new(config, restored, NOW).expect("timeouts should be valid");
     let append = AppendEntries {
         stamp: Stamp::default(),
-        prev: Position::default(),
+        prev: LogId::default(),
         committed: 0,
         compact_to: 0,
         time: 0,
@@ -54,7 +54,7 @@ fn replica(witness: bool) -> Raft {
 
 fn entry(index: u64, term: u64) -> Entry {
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: 0,
         kind: EntryKind::Command,
         time: 0,
@@ -71,7 +71,7 @@ fn messages_sent(raft: &mut Raft) -> Vec<Body> {
         messages_sent.extend(outputs.messages.into_iter().map(|message| message.body));
         messages_sent.extend(outputs.acknowledgement.map(|message| message.body));
         match outputs.write.map(|write| write.number) {
-            Some(write) => raft.step(NOW, Input::Flushed(write)),
+            Some(write) => raft.step(NOW, Input::Synced(write)),
             None => return messages_sent,
         }
     }
@@ -87,7 +87,7 @@ fn only_witness_accepts_metadata_without_snapshot() {
     for witness in [true, false] {
         let mut raft = replica(witness);
         let base = SnapshotMeta {
-            position: Position::new(9, 5),
+            position: LogId::new(9, 5),
             membership: raft.membership().clone(),
             ..SnapshotMeta::default()
         };

@@ -179,8 +179,8 @@ impl<M: RawStateMachine> Engine<M> {
         let request = ChangeRequest {
             changes,
             // Several followers may propose the leader's address.
-            expecting: Some(self.raft.membership().version),
-            within: self.config.timeout,
+            if_version: Some(self.raft.membership().version),
+            timeout: self.config.timeout,
             awaits_voters: false,
             answer,
         };

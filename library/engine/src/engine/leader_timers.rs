@@ -61,8 +61,8 @@ impl<M: RawStateMachine> Engine<M> {
     /// Returns when [`fire_leader_timers`](Self::fire_leader_timers) should next be called.
     pub(super) fn leader_timers_due(&self) -> Option<u64> {
         let timers = self.leader_timers.as_ref()?;
-        let wake_at = timers.wake_due(self.applied.wake_at, self.clock.ahead());
-        timers.digest_at.into_iter().chain(wake_at).min()
+        let next_deadline = timers.wake_due(self.applied.next_deadline, self.clock.ahead());
+        timers.digest_at.into_iter().chain(next_deadline).min()
     }
 
     pub(super) fn fire_leader_timers(&mut self, now: Now) {
@@ -75,9 +75,9 @@ impl<M: RawStateMachine> Engine<M> {
                 self.propose_internal(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
             }
         }
-        let wake_at = self.applied.wake_at;
-        if is_due(timers.wake_due(wake_at, self.clock.ahead()), now) {
-            timers.woken = wake_at.map(|cluster_time| ProposedWake {
+        let next_deadline = self.applied.next_deadline;
+        if is_due(timers.wake_due(next_deadline, self.clock.ahead()), now) {
+            timers.woken = next_deadline.map(|cluster_time| ProposedWake {
                 cluster_time,
                 retry_at: after(now, WAKE_AGAIN),
             });

@@ -14,8 +14,7 @@ use std::mem;
 
 use little_raft_core::message::Body;
 use little_raft_core::{
-    Apply, Codec, EntryKind, IgnoreReason, Input, Message, Now, Position, RaftEvent, ReplicaId,
-    Write,
+    Apply, Codec, EntryKind, IgnoreReason, Input, LogId, Message, Now, RaftEvent, ReplicaId, Write,
 };
 
 use self::leader_timers::LeaderTimers;
@@ -289,7 +288,7 @@ impl<M: RawStateMachine> Engine<M> {
         let Some(last) = apply.last() else { return };
         assert!(last > self.applying, "entry {last} was applied twice");
         self.applying = last;
-        let last = Position::new(last, self.raft.term_at(last).unwrap_or(0));
+        let last = LogId::new(last, self.raft.term_at(last).unwrap_or(0));
         let waiters = self.proposals.committed(last, &self.raft);
         self.outputs
             .apply
@@ -349,7 +348,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     fn event(&mut self, now: Now, event: RaftEvent) {
         match event {
-            RaftEvent::Matches(_) => self.schedule_digest_comparison(now),
+            RaftEvent::FollowerMatched(_) => self.schedule_digest_comparison(now),
             RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientDirectoryId) => {
                 let reason = explain(reason).into();
                 self.rejected(Rejected { by, reason });

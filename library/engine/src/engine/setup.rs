@@ -31,7 +31,7 @@ impl<M: RawStateMachine> Engine<M> {
         Ok(Self {
             clock: ClusterClock::new(now, newest),
             config: engine,
-            proposals: Proposals::new(for_commands, engine.proposals_bytes_max),
+            proposals: Proposals::new(for_commands, engine.max_proposal_bytes),
             reads: Reads::new(),
             queries: LeaderQueries::default(),
             changes: Changes::default(),

@@ -27,12 +27,12 @@ impl<M: RawStateMachine> Engine<M> {
             let reject = move || submission.waiter.fail(ProposeError::Repairing);
             return self.outputs.ended.add(reject);
         }
-        let timeout = submission.within.unwrap_or(self.config.timeout);
+        let timeout = submission.timeout.unwrap_or(self.config.timeout);
         if self.apply_wait() > timeout {
             let reject = move || submission.waiter.fail(ProposeError::Busy);
             return self.outputs.ended.add(reject);
         }
-        let deadlines = match submission.within {
+        let deadlines = match submission.timeout {
             Some(_) => &mut self.deadlines,
             None => &mut self.default_deadlines,
         };
@@ -69,7 +69,7 @@ impl<M: RawStateMachine> Engine<M> {
     /// Accepts a read that must observe the entry at `index`, or the current commit index if
     /// `index` is `None`.
     pub(super) fn read(&mut self, now: Now, index: Option<u64>, task: Box<dyn ReadTask<M>>) {
-        if self.reads.open() >= self.config.reads_count_max {
+        if self.reads.open() >= self.config.max_reads {
             return self.reject_read(task);
         }
         // The deadline still applies after the read has been passed to a busy applier.
@@ -109,8 +109,8 @@ impl<M: RawStateMachine> Engine<M> {
         query: Bytes,
         answer: Responder<Bytes, ReadError>,
     ) {
-        let bytes_max = self.config.proposals_bytes_max;
-        if !self.queries.has_room_for(&query, bytes_max) {
+        let max_bytes = self.config.max_proposal_bytes;
+        if !self.queries.has_room_for(&query, max_bytes) {
             let error = ReadError::Busy;
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
@@ -123,7 +123,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     pub(super) fn change_members(&mut self, now: Now, request: ChangeRequest) {
         self.deadlines
-            .add(after(now, request.within), request.answer.expirable());
+            .add(after(now, request.timeout), request.answer.expirable());
         self.changes.add(now, request);
     }
 

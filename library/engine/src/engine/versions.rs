@@ -34,7 +34,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Returns the highest version that this replica agrees to. The limit only prevents an increase.
     fn offered_version(&self) -> u32 {
-        let limit = self.config.version_max.max(self.versions.applied.cluster());
+        let limit = self.config.max_version.max(self.versions.applied.cluster());
         self.versions.binary.min(limit)
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 pub use little_raft_core::{ChangeError, DecodeError};
-use little_raft_core::{ConfigError, Position, ReplicaId};
+use little_raft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
 pub use self::client::ClientError;
@@ -71,14 +71,14 @@ pub enum ReadError {
     Busy,
     /// The leader query exceeds the size limit.
     #[error(
-        "leader query is too large (limit: {bytes_max} bytes, size: {bytes} bytes); split it, or \
+        "leader query is too large (limit: {max_bytes} bytes, size: {bytes} bytes); split it, or \
          propose a command instead"
     )]
-    TooLong {
+    TooLarge {
         /// The size of the query in bytes.
         bytes: usize,
         /// The maximum size in bytes.
-        bytes_max: usize,
+        max_bytes: usize,
     },
     /// The replica has stopped.
     #[error("the replica has stopped; see its status for the reason")]
@@ -171,7 +171,7 @@ fn leader_hint(leader: Option<ReplicaId>) -> String {
 
 /// An error returned by a membership change.
 ///
-/// Unless the error is [`NotCaughtUp`](Self::NotCaughtUp), [`Undone`](Self::Undone) or
+/// Unless the error is [`NotCaughtUp`](Self::NotCaughtUp), [`Superseded`](Self::Superseded) or
 /// [`Unknown`](Self::Unknown), the change has not taken effect and never will.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -186,12 +186,12 @@ pub enum MembersError {
     )]
     ZeroId,
     /// The metadata is too large.
-    #[error("metadata is too large ({bytes} bytes, limit: {bytes_max}); nothing was changed")]
+    #[error("metadata is too large ({bytes} bytes, limit: {max_bytes}); nothing was changed")]
     TooLarge {
         /// Its size in bytes.
         bytes: usize,
         /// The limit.
-        bytes_max: usize,
+        max_bytes: usize,
     },
     /// The address is not valid for the built-in transport.
     #[error("invalid address {address:?}, expected host:port; nothing was changed")]
@@ -222,7 +222,7 @@ pub enum MembersError {
         "membership version mismatch (expected {expected}, found {found}), so nothing was changed; \
          reload the membership and retry"
     )]
-    OtherVersion {
+    VersionMismatch {
         /// The version that was expected.
         expected: u64,
         /// The version at the time the leader received the request.
@@ -258,7 +258,7 @@ pub enum MembersError {
     /// voters.
     #[error("{} joined, but was removed or demoted by another change before becoming a voter; \
          check the membership", list(.members))]
-    Undone {
+    Superseded {
         /// The new members.
         members: Vec<ReplicaId>,
     },
@@ -278,8 +278,8 @@ impl Abandoned for MembersError {
 fn describe(error: &ChangeError) -> String {
     match error {
         ChangeError::InProgress => "another membership change is in progress".into(),
-        ChangeError::Unknown(id) => format!("replica {id} is not a member"),
-        ChangeError::Known(id) => {
+        ChangeError::MemberNotFound(id) => format!("replica {id} is not a member"),
+        ChangeError::AlreadyMember(id) => {
             format!(
                 "replica {id} is already a member; a new member needs an id that has never \
                  been used"
@@ -363,7 +363,7 @@ pub enum StorageError {
     Corrupt(Arc<str>),
     /// The stored data was bootstrapped with different initial members.
     #[error("{0}")]
-    OtherInitialMembers(Arc<str>),
+    InitialMembersMismatch(Arc<str>),
     /// Any other failure. The replica stops, because later writes can no longer be trusted to reach
     /// the disk.
     #[error("{0}")]
@@ -425,7 +425,7 @@ pub enum StopReason {
     )]
     ClusterLostEntries {
         /// The position at which the leader's log differs.
-        at: Position,
+        at: LogId,
     },
     /// The replica became leader from an outdated copy of its data directory. Its data is kept,
     /// because clients may have written to it, and it refuses to start again.

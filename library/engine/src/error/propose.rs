@@ -52,12 +52,12 @@ pub enum ProposeError {
         cluster_version: u32,
     },
     /// The command does not fit into a message.
-    #[error("the command is too large ({bytes} bytes, limit: {bytes_max}); nothing was proposed")]
+    #[error("the command is too large ({bytes} bytes, limit: {max_bytes}); nothing was proposed")]
     TooLarge {
         /// The size of the command in bytes.
         bytes: usize,
         /// The maximum size in bytes.
-        bytes_max: usize,
+        max_bytes: usize,
     },
     /// The command was [restricted to one term](crate::proposal::ProposeOptions::in_term), and the
     /// leader is in a different term. It was not applied.
@@ -65,7 +65,7 @@ pub enum ProposeError {
         "the leader's term is {current}, not {wanted}; the command was not applied; read the \
          state again"
     )]
-    OtherTerm {
+    TermMismatch {
         /// The requested term.
         wanted: u64,
         /// The leader's current term.
@@ -89,7 +89,7 @@ pub enum ProposeError {
         "the response to command {number} of the session is no longer cached; this attempt was \
          not applied, but an earlier one may have been"
     )]
-    Settled {
+    ResponseDiscarded {
         /// The command's sequence number.
         number: u64,
     },
@@ -100,7 +100,7 @@ pub enum ProposeError {
         "a command with sequence number {number} was already applied, but had a different \
          encoding; this attempt was not applied; if it is a retry, do not propose it again"
     )]
-    NumberTaken {
+    SequenceReused {
         /// The command's sequence number.
         number: u64,
     },

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use little_raft_core::{ConfigError, Position, ReplicaId};
+use little_raft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
 use super::{CORRUPTION_HINT, StopReason, StorageError};
@@ -60,7 +60,7 @@ pub enum StartError {
         "replica {id} is not a witness; start it with its state machine, or list it in \
          `BootstrapOptions::witnesses` on every replica of a new cluster"
     )]
-    NoWitness {
+    NotAWitness {
         /// The id of this replica.
         id: ReplicaId,
     },
@@ -92,7 +92,7 @@ pub enum StartError {
     #[error("{}", StopReason::ClusterLostEntries { at: *at })]
     ClusterLostEntries {
         /// The position at which the leader's log differs.
-        at: Position,
+        at: LogId,
     },
     /// During an earlier run, the data directory was found to be an outdated copy.
     #[error("{}", StopReason::RolledBack)]
@@ -109,7 +109,7 @@ pub enum StartError {
         "the storage is inconsistent: `{part}` {problem}; fix `Storage::open`, or replace this \
          replica if its data is corrupt"
     )]
-    Contradiction {
+    InconsistentStorage {
         /// The name of the inconsistent field of [`Opened`](crate::storage::Opened).
         part: &'static str,
         /// A description of the inconsistency.

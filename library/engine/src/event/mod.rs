@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRejection};
-use little_raft_core::{Membership, Position, ReplicaId};
+use little_raft_core::{LogId, Membership, ReplicaId};
 
 use crate::error::StopReason;
 pub(crate) use text::explain;
@@ -25,13 +25,13 @@ pub enum Event {
     /// The membership has changed.
     Members(Membership),
     /// A snapshot of the state at this position was saved.
-    SnapshotTaken(Position),
+    SnapshotTaken(LogId),
     /// This leader has started to send the snapshot at the given position to the given replica.
-    SendingSnapshot(ReplicaId, Position),
+    SendingSnapshot(ReplicaId, LogId),
     /// A snapshot was sent to the given replica, which has installed it.
     SnapshotSent(ReplicaId),
     /// A complete snapshot at the given position was received from the given replica.
-    SnapshotReceived(ReplicaId, Position),
+    SnapshotReceived(ReplicaId, LogId),
     /// The log cannot grow, because the disk is full or the process has too many open files.
     /// Proposals are paused until the log can grow again. This event is also reported when a full
     /// disk pauses the state machine.
@@ -48,15 +48,15 @@ pub enum Event {
         /// The voter that is to take over.
         successor: ReplicaId,
     },
-    /// A repair of this replica has started, or has finished if [`Repair::ended`] is set.
-    Healing(Repair),
+    /// A repair of this replica has started, or has finished if [`Repair::finished_at`] is set.
+    Repair(Repair),
     /// An operation failed, but the replica will retry it or can continue without it. The text
     /// describes the failure.
     Warning(String),
     /// A batch of writes has completed a stage, and spent the given time in it.
     Stage(Stage, Duration),
     /// The latency of one write to the log, including the fsync.
-    Flushed(Duration),
+    Synced(Duration),
     /// The minimum round-trip time from this leader to the given follower, measured over one
     /// second.
     RoundTrip(ReplicaId, Duration),
@@ -86,7 +86,7 @@ pub enum Stage {
     /// wait for a leader.
     Queued,
     /// The time until the entry is written and synced to this replica's log.
-    Flushed,
+    Synced,
     /// The time until the entry is durable on a quorum. Only the leader reports this stage.
     Committed,
     /// The time until this replica's state machine has applied the entry.
@@ -100,9 +100,9 @@ pub struct Repair {
     /// A description of the corruption or data loss.
     pub cause: String,
     /// The time at which the problem was detected.
-    pub began: SystemTime,
+    pub started_at: SystemTime,
     /// The time at which the repair finished, or `None` while it is in progress.
-    pub ended: Option<SystemTime>,
+    pub finished_at: Option<SystemTime>,
     /// The directory to which the old data was moved. The directory is deleted after the repair,
     /// unless the repair was caused by a diverged state.
     pub old_data: Option<PathBuf>,
@@ -113,11 +113,11 @@ pub struct Repair {
 impl Repair {
     /// Creates a repair that is still in progress.
     #[doc(hidden)]
-    pub fn new(cause: String, began: SystemTime) -> Self {
+    pub fn new(cause: String, started_at: SystemTime) -> Self {
         Self {
             cause,
-            began,
-            ended: None,
+            started_at,
+            finished_at: None,
             old_data: None,
             waiting: None,
         }
@@ -163,12 +163,12 @@ impl Observer {
         let id = self.id;
         match event {
             // Too frequent to log.
-            Event::Stage(..) | Event::Flushed(_) | Event::RoundTrip(..) => {}
+            Event::Stage(..) | Event::Synced(_) | Event::RoundTrip(..) => {}
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
             // Followed by a `Stopped` event, which has more detail.
             Event::Raft(
                 RaftEvent::Removed
-                | RaftEvent::Diverged(_)
+                | RaftEvent::ClusterLostEntries(_)
                 | RaftEvent::RolledBack
                 | RaftEvent::WitnessMismatch,
             ) => {}
@@ -176,8 +176,8 @@ impl Observer {
             // peers reject every vote request.
             Event::Raft(
                 RaftEvent::VoteRejected(..)
-                | RaftEvent::Campaigns(Campaign::Silence(None, _))
-                | RaftEvent::Matches(_),
+                | RaftEvent::ElectionStarted(Campaign::Silence(None, _))
+                | RaftEvent::FollowerMatched(_),
             ) => {
                 tracing::debug!(%id, "{event}");
             }
@@ -192,7 +192,7 @@ impl Observer {
             Event::Raft(
                 RaftEvent::SteppedDown(_)
                 | RaftEvent::Ignored(..)
-                | RaftEvent::StaleStart
+                | RaftEvent::StaleIncarnation
                 | RaftEvent::Replaced(_),
             ) => {
                 tracing::warn!(%id, "{event}");
@@ -201,7 +201,7 @@ impl Observer {
             | Event::DiskFull
             | Event::FollowerStalled(_)
             | Event::Disconnected(..)
-            | Event::Healing(_)
+            | Event::Repair(_)
             | Event::Warning(_) => {
                 tracing::warn!(%id, "{event}")
             }

@@ -38,10 +38,10 @@ impl Display for Event {
                 "the state machine has made no progress after index {applied} for \
                  {duration:.1?}; transferring leadership to {successor}, which is ahead"
             ),
-            Self::Healing(repair) => healing(repair, f),
+            Self::Repair(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
-            Self::Flushed(time) => write!(f, "synced the log in {time:.1?}"),
+            Self::Synced(time) => write!(f, "synced the log in {time:.1?}"),
             Self::RoundTrip(to, time) => write!(f, "round trip to {to} took {time:.1?}"),
             Self::Sent(to, bytes) => write!(f, "sent {bytes} bytes to {to}"),
             Self::Received(from, bytes) => write!(f, "received {bytes} bytes from {from}"),
@@ -60,9 +60,11 @@ impl Display for Event {
 
 fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
     let cause = &repair.cause;
-    match repair.ended {
-        Some(ended) => {
-            let time = ended.duration_since(repair.began).unwrap_or_default();
+    match repair.finished_at {
+        Some(finished_at) => {
+            let time = finished_at
+                .duration_since(repair.started_at)
+                .unwrap_or_default();
             write!(f, "repair finished after {time:.1?}: {cause}")?;
         }
         None => write!(f, "repair started, waiting for the other members: {cause}")?,
@@ -101,19 +103,19 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             }
             (State::Candidate, _) => write!(f, "requested votes in term {term}"),
         },
-        RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
+        RaftEvent::ElectionStarted(Campaign::Silence(Some(leader), time)) => {
             write!(
                 f,
                 "started an election: no message from leader {leader} for {time:.1?}"
             )
         }
-        RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
+        RaftEvent::ElectionStarted(Campaign::Silence(None, time)) => {
             write!(f, "started an election: no leader for {time:.1?}")
         }
-        RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
+        RaftEvent::ElectionStarted(Campaign::Transfer(leader)) => {
             write!(f, "started an election: leadership transfer from {leader}")
         }
-        RaftEvent::Campaigns(Campaign::Crash(leader)) => write!(
+        RaftEvent::ElectionStarted(Campaign::Crash(leader)) => write!(
             f,
             "started an election: leader {leader} has closed its connections and refuses new ones"
         ),
@@ -135,7 +137,7 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
                 "stepped down: could neither commit nor transfer leadership for five election \
                  timeouts"
             }
-            StepDown::OtherLeader(rival) => {
+            StepDown::RivalLeader(rival) => {
                 return write!(
                     f,
                     "stepped down: {rival} leads the same term, so a member was restored from an \
@@ -152,17 +154,19 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
              replica, so the current directory was wiped or replaced; the replica cannot vote or \
              lead until the cluster has re-admitted it"
         ),
-        RaftEvent::Diverged(at) => write!(
+        RaftEvent::ClusterLostEntries(at) => write!(
             f,
             "the leader's log conflicts with the committed entry at {at}"
         ),
         RaftEvent::RolledBack => f.write_str("the data directory is an outdated copy"),
-        RaftEvent::StaleStart => f.write_str(
+        RaftEvent::StaleIncarnation => f.write_str(
             "peers have seen a later incarnation of this replica: either the clock went \
              backwards, or a second process is running with a copy of the data directory and must \
              be stopped",
         ),
-        RaftEvent::Matches(member) => write!(f, "the log of replica {member} matches the leader's"),
+        RaftEvent::FollowerMatched(member) => {
+            write!(f, "the log of replica {member} matches the leader's")
+        }
         RaftEvent::LostEntries(member, at) => write!(
             f,
             "replica {member} has lost entries up to {at} that it had acknowledged: its data \
@@ -216,11 +220,11 @@ fn vote_rejected(
 /// Returns the reason why a replica's messages are ignored, followed by a hint.
 pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
     match reason {
-        IgnoreReason::OtherRecipient => {
+        IgnoreReason::RecipientMismatch => {
             "its messages are addressed to a different replica or cluster; check the members' \
              addresses"
         }
-        IgnoreReason::OtherInstance => {
+        IgnoreReason::InstanceMismatch => {
             "it belongs to a different cluster with the same settings, which was bootstrapped \
              after members lost their data; keep all data directories, and decide which cluster \
              to keep"

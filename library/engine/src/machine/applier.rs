@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use little_raft_core::{
-    Apply, Entry as LogEntry, Input, LeaderQuery, Position, ReplicaId, SnapshotMeta,
+    Apply, Entry as LogEntry, Input, LeaderQuery, LogId, ReplicaId, SnapshotMeta,
 };
 
 use crate::callback::read_only;
@@ -105,7 +105,7 @@ pub struct ApplierConfig {
     pub snapshot_bytes: (usize, usize),
     /// The maximum number of sessions, beyond which the least recently used session is evicted. The
     /// limit must be the same on every replica.
-    pub sessions_max: usize,
+    pub max_sessions: usize,
 }
 
 impl Default for ApplierConfig {
@@ -113,7 +113,7 @@ impl Default for ApplierConfig {
         Self {
             snapshot_entries: u64::MAX,
             snapshot_bytes: (16 << 20, 1 << 30),
-            sessions_max: 4_096,
+            max_sessions: 4_096,
         }
     }
 }
@@ -171,7 +171,7 @@ pub struct Applied {
     /// Whether a digest comparison is due.
     pub is_comparison_due: bool,
     /// The cluster time at which the state machine's timer fires.
-    pub wake_at: Option<u64>,
+    pub next_deadline: Option<u64>,
     /// The index of the last entry that was skipped, or zero.
     pub skipped: u64,
 }
@@ -186,7 +186,7 @@ pub struct SourceRequest {
     /// The minimum index that the snapshot must cover.
     pub index_min: u64,
     /// A snapshot to avoid, because sending it failed.
-    pub except: Option<Position>,
+    pub except: Option<LogId>,
 }
 
 /// The results of an applier task.
@@ -300,7 +300,7 @@ impl<M: RawStateMachine> Applier<M> {
             // not need an answer.
             ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
             ApplyWork::LeaderQuery(query) => {
-                let answer = read_only("answer", || self.state.machine.answer(&query)).ok();
+                let answer = read_only("answer", || self.state.machine.handle_query(&query)).ok();
                 done.input = Some(EngineInput::Raft(Input::Answer(query, answer)));
             }
             ApplyWork::Source(wanted) => {
@@ -394,7 +394,7 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Returns the position of the last applied entry.
-    pub fn applied(&self) -> Position {
+    pub fn applied(&self) -> LogId {
         self.state.position()
     }
 
@@ -451,7 +451,7 @@ impl<M: RawStateMachine> Applier<M> {
         &self,
         first: u64,
         last: u64,
-        bytes_max: usize,
+        max_bytes: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
         // Report a skipped entry as compacted. It is about to be compacted anyway, and would crash
         // any consumer that applied it.
@@ -467,7 +467,7 @@ impl<M: RawStateMachine> Applier<M> {
         }
         match last.min(self.applied().index) {
             last if last < first => Ok(Vec::new()),
-            last => self.reader.entries(first, last, bytes_max),
+            last => self.reader.entries(first, last, max_bytes),
         }
     }
 
@@ -528,7 +528,7 @@ impl<M: RawStateMachine> Applier<M> {
             free_bytes: self.reader.free_bytes(),
             digest_report: self.state.take_digest_report(),
             is_comparison_due: self.state.is_comparison_due(),
-            wake_at: self.state.wake_at(),
+            next_deadline: self.state.next_deadline(),
             skipped: self.state.last_skipped(),
         })
     }
@@ -624,7 +624,7 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Polls a durable state machine, and removes the snapshots that it no longer needs.
     fn report_durable(&mut self) -> Applied {
-        let durable = M::Kind::durable(&self.state.machine).map(|(at, _)| at.index);
+        let durable = M::Kind::last_persisted(&self.state.machine).map(|(at, _)| at.index);
         // Directly after an installation, the snapshot is still needed. See `remove_received`.
         if let Some(durable) = durable.filter(|_| self.applied().index > self.installed) {
             // A snapshot that was received but never installed is obsolete too.
@@ -646,7 +646,7 @@ impl<M: RawStateMachine> Applier<M> {
             free_bytes: self.reader.free_bytes(),
             digest_report: None,
             is_comparison_due: self.state.is_comparison_due(),
-            wake_at: self.state.wake_at(),
+            next_deadline: self.state.next_deadline(),
             skipped: self.state.last_skipped(),
         }
     }
@@ -655,7 +655,7 @@ impl<M: RawStateMachine> Applier<M> {
     /// snapshot is preferred to a new one, because other replicas have saved the same bytes and can
     /// therefore resume the transfer if it is interrupted.
     pub fn source(&self, wanted: SourceRequest) -> Option<Source<M::Snapshot>> {
-        let reaches = |at: Position| at.index >= wanted.index_min;
+        let reaches = |at: LogId| at.index >= wanted.index_min;
         let does =
             |base: &&SnapshotMeta| reaches(base.position) && Some(base.position) != wanted.except;
         if let Some(base) = self.newest.as_ref().filter(does) {
@@ -712,7 +712,7 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Reads the durable index, and returns the number of entries and bytes that are not durable.
     fn poll_durable(&mut self) -> (u64, usize) {
-        let durable = M::Kind::durable(&self.state.machine).map_or(0, |(at, _)| at.index);
+        let durable = M::Kind::last_persisted(&self.state.machine).map_or(0, |(at, _)| at.index);
         if std::mem::replace(&mut self.covered, durable) < durable {
             self.unsynced_bytes = 0;
             self.snapshot_error.take_if(|error| **error == *NOT_SYNCED);
@@ -740,7 +740,8 @@ impl<M: RawStateMachine> Applier<M> {
             return;
         }
         let machine = &self.state.machine;
-        if let Some((durable, _)) = M::Kind::stager(machine).and_then(|_| M::Kind::durable(machine))
+        if let Some((durable, _)) =
+            M::Kind::stager(machine).and_then(|_| M::Kind::last_persisted(machine))
         {
             self.remove_received(durable.index);
         }
@@ -753,7 +754,7 @@ impl<M: RawStateMachine> Applier<M> {
     /// replica can only restart from such a state if the snapshot still exists.
     fn remove_received(&mut self, durable: u64) {
         if self.received.take_if(|at| *at <= durable).is_some() {
-            if let Err(error) = self.snapshots.remove_to(durable) {
+            if let Err(error) = self.snapshots.remove_up_to(durable) {
                 self.warn(format!(
                     "cannot remove an obsolete received snapshot: {error}"
                 ));

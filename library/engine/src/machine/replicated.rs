@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Entry as LogEntry, EntryKind, Position, ReplicaId, SnapshotMeta};
+use little_raft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, SnapshotMeta};
 
 use crate::callback::read_only;
 use crate::context::{Context, to_unix_nanos};
@@ -20,7 +20,7 @@ use crate::machine::skips::SkipCommand;
 use crate::machine::versions::Versions;
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
-use crate::session::Once;
+use crate::session::RequestId;
 use crate::snapshots::stream::{self, FullSnapshot};
 
 /// The maximum number of rejected session commands that are tracked for subscribers.
@@ -33,7 +33,7 @@ pub struct Replicated<M> {
     /// The position of the last applied entry, and the membership at that position.
     at: SnapshotMeta,
     sessions: Sessions,
-    sessions_max: usize,
+    max_sessions: usize,
     digests: Digests,
     /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
@@ -54,15 +54,15 @@ pub struct Replicated<M> {
 }
 
 impl<M: RawStateMachine> Replicated<M> {
-    /// Creates the state at `at`, limited to `sessions_max` sessions.
-    pub fn new(machine: M, at: SnapshotMeta, sessions: Sessions, sessions_max: usize) -> Self {
+    /// Creates the state at `at`, limited to `max_sessions` sessions.
+    pub fn new(machine: M, at: SnapshotMeta, sessions: Sessions, max_sessions: usize) -> Self {
         Self {
-            is_durable: M::Kind::durable(&machine).is_some(),
+            is_durable: M::Kind::last_persisted(&machine).is_some(),
             stored_index: M::Kind::applied_index(&machine).unwrap_or(0),
             machine,
             at,
             sessions,
-            sessions_max,
+            max_sessions,
             digests: Digests::default(),
             digest_report: None,
             has_uncommitted: false,
@@ -122,13 +122,13 @@ impl<M: RawStateMachine> Replicated<M> {
     }
 
     /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
-    pub fn wake_at(&self) -> Option<u64> {
+    pub fn next_deadline(&self) -> Option<u64> {
         read_only("wake_at", || self.timer()).ok().flatten()
     }
 
     /// A skipped timer is still set in the state, and would panic again if it fired.
     fn timer(&self) -> Option<u64> {
-        let at = self.machine.wake_at().map(to_unix_nanos);
+        let at = self.machine.next_deadline().map(to_unix_nanos);
         at.filter(|at| !self.sessions.has_skipped_timer(*at))
     }
 
@@ -146,7 +146,7 @@ impl<M: RawStateMachine> Replicated<M> {
     }
 
     /// Returns the position of the last applied entry.
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> LogId {
         self.at.position
     }
 
@@ -277,7 +277,7 @@ impl<M: RawStateMachine> Replicated<M> {
                 .into(),
             ));
         }
-        // `digest` and `wake_at` may read only committed data, and their results must not depend on
+        // `digest` and `next_deadline` may read only committed data, and their results must not depend on
         // where a replica's batches end.
         if self.has_uncommitted && matches!(entry.kind, EntryKind::Digest | EntryKind::Wake) {
             self.commit()?;
@@ -291,7 +291,7 @@ impl<M: RawStateMachine> Replicated<M> {
             self.digests.state_changed();
         }
         if self.to_skip.contains(&EntryId::of(entry)) {
-            let timer = (entry.kind == EntryKind::Wake).then(|| self.wake_at());
+            let timer = (entry.kind == EntryKind::Wake).then(|| self.next_deadline());
             self.sessions
                 .skip(new.index, session_key(entry), timer.flatten());
             return Ok(Some(Err(ProposeError::Skipped)));
@@ -329,7 +329,7 @@ impl<M: RawStateMachine> Replicated<M> {
         // An earlier wake entry may already have fired this timer.
         if entry.position.index > self.stored_index && self.timer().is_some_and(|at| at <= time) {
             let context = Context::at(entry.position, time, self.versions().cluster());
-            self.machine.wake(&context);
+            self.machine.on_timer(&context);
         }
         self.applying = None;
     }
@@ -406,14 +406,16 @@ impl<M: RawStateMachine> Replicated<M> {
                 let instance = self.at.membership.instance;
                 let id = position.index ^ instance.map_or(0, |instance| instance.random);
                 self.sessions
-                    .register(id, position.index, self.sessions_max);
+                    .register(id, position.index, self.max_sessions);
                 Ok(Ok(Outcome::Session(id)))
             }
             SessionCommand::Close(id) => {
                 self.sessions.close(id);
                 Ok(Ok(Outcome::Session(id)))
             }
-            SessionCommand::Once(once, payload) => self.apply_once(entry, once, &payload),
+            SessionCommand::RequestId(request_id, payload) => {
+                self.apply_once(entry, request_id, &payload)
+            }
         }
     }
 
@@ -422,12 +424,12 @@ impl<M: RawStateMachine> Replicated<M> {
     fn apply_once(
         &mut self,
         entry: &LogEntry,
-        once: Once,
+        request_id: RequestId,
         payload: &Bytes,
     ) -> Result<ProposalResult<M::Response>, StopReason> {
         let (position, checksum) = (entry.position, crc32c::crc32c(payload));
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
-        match self.sessions.attempt(position.index, once, checksum) {
+        match self.sessions.attempt(position.index, request_id, checksum) {
             Err(error) => {
                 self.rejected.insert(position.index);
                 if self.rejected.len() > REJECTED_MAX {
@@ -438,10 +440,10 @@ impl<M: RawStateMachine> Replicated<M> {
             Ok(Some(kept)) => {
                 let decode = |kept| read_only("decode", || (codec.decode)(&kept)).ok()?.ok();
                 let response = kept.and_then(decode);
-                let number = once.number;
+                let number = request_id.number;
                 Ok(response
                     .map(Outcome::Response)
-                    .ok_or(ProposeError::Settled { number }))
+                    .ok_or(ProposeError::ResponseDiscarded { number }))
             }
             Ok(None) => {
                 let response = self.apply_command(entry, payload)?;
@@ -449,23 +451,23 @@ impl<M: RawStateMachine> Replicated<M> {
                 // the cluster.
                 let encode = |it| read_only("encode", || (codec.encode)(it)).ok()?.ok();
                 self.sessions
-                    .answered(once, checksum, response.as_ref().and_then(encode));
-                let number = once.number;
+                    .answered(request_id, checksum, response.as_ref().and_then(encode));
+                let number = request_id.number;
                 Ok(response
                     .map(Outcome::Response)
-                    .ok_or(ProposeError::Settled { number }))
+                    .ok_or(ProposeError::ResponseDiscarded { number }))
             }
         }
     }
 }
 
 /// Returns the session key of an entry's command, if it has one.
-fn session_key(entry: &LogEntry) -> Option<Once> {
+fn session_key(entry: &LogEntry) -> Option<RequestId> {
     match (
         entry.kind,
         SessionCommand::from_bytes(entry.payload.clone()),
     ) {
-        (EntryKind::Session, Ok(SessionCommand::Once(once, ..))) => Some(once),
+        (EntryKind::Session, Ok(SessionCommand::RequestId(request_id, ..))) => Some(request_id),
         _ => None,
     }
 }
@@ -488,7 +490,7 @@ fn no_codec() -> StopReason {
     )
 }
 
-fn unreadable(what: &str, position: Position) -> StopReason {
+fn unreadable(what: &str, position: LogId) -> StopReason {
     let text = format!(
         "cannot decode the {what} at {position}: it is corrupt, or was written by a newer version"
     );
@@ -539,7 +541,7 @@ mod tests {
 
     fn command(index: u64, time: u64) -> LogEntry {
         LogEntry {
-            position: Position::new(index, 1),
+            position: LogId::new(index, 1),
             proposal: 0,
             kind: EntryKind::Command,
             time,
@@ -552,7 +554,7 @@ mod tests {
     #[test]
     fn snapshot_records_the_start_of_each_term() {
         let mut state = Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);
-        let positions = [(1, 1), (2, 1), (3, 4)].map(|(index, term)| Position::new(index, term));
+        let positions = [(1, 1), (2, 1), (3, 4)].map(|(index, term)| LogId::new(index, term));
         for position in positions {
             let entry = LogEntry {
                 position,

@@ -12,7 +12,7 @@ use little_raft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struc
 use crate::error::ProposeError;
 use crate::machine::versions::Versions;
 use crate::raw::LibraryState;
-use crate::session::Once;
+use crate::session::RequestId;
 
 /// The maximum number of cached responses per session.
 const ANSWERED_MAX: usize = 1_024;
@@ -28,13 +28,13 @@ pub enum SessionCommand {
     /// Registers a session.
     Register,
     /// Applies a session's command exactly once.
-    Once(Once, Bytes),
+    RequestId(RequestId, Bytes),
     /// Removes the session with this id.
     Close(u64),
 }
 
 codec_enum! {
-    SessionCommand as "session command" { Register = 0, Once(once, payload) = 1, Close(id) = 2 }
+    SessionCommand as "session command" { Register = 0, RequestId(request_id, payload) = 1, Close(id) = 2 }
 }
 
 /// All sessions of a cluster.
@@ -59,7 +59,7 @@ pub struct Sessions {
 struct Skipped {
     index: u64,
     /// The session key of the entry's command, if it has one.
-    once: Option<Once>,
+    request_id: Option<RequestId>,
     /// The time of the timer that the entry would have fired, if any, and the cluster version then.
     timer: Option<(u64, u32)>,
 }
@@ -110,9 +110,13 @@ impl Sessions {
     }
 
     /// Records that the entry at `index` is skipped. Retries of its command are rejected.
-    pub fn skip(&mut self, index: u64, once: Option<Once>, timer: Option<u64>) {
+    pub fn skip(&mut self, index: u64, request_id: Option<RequestId>, timer: Option<u64>) {
         let timer = timer.map(|at| (at, self.versions.cluster()));
-        self.skipped.push(Skipped { index, once, timer });
+        self.skipped.push(Skipped {
+            index,
+            request_id,
+            timer,
+        });
     }
 
     /// Returns whether the timer for this time was skipped. A later cluster version retries it,
@@ -143,13 +147,13 @@ impl Sessions {
     pub fn attempt(
         &mut self,
         index: u64,
-        once: Once,
+        request_id: RequestId,
         checksum: u32,
     ) -> Result<Option<Option<Bytes>>, ProposeError> {
-        let Once {
+        let RequestId {
             session, number, ..
-        } = once;
-        let mut skipped = self.skipped.iter().filter_map(|skipped| skipped.once);
+        } = request_id;
+        let mut skipped = self.skipped.iter().filter_map(|skipped| skipped.request_id);
         if skipped.any(|key| (key.session, key.number) == (session, number)) {
             return Err(ProposeError::Skipped);
         }
@@ -158,15 +162,15 @@ impl Sessions {
         self.by_use.remove(&known.used);
         self.by_use.insert(index, session);
         known.used = index;
-        let (count, bytes) = known.settle(once.settled);
+        let (count, bytes) = known.settle(request_id.settled);
         (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
         // `u64::MAX` has no successor, so it could never be settled.
         if number < known.settled || number == u64::MAX {
-            return Err(ProposeError::Settled { number });
+            return Err(ProposeError::ResponseDiscarded { number });
         }
         match known.answered.get(&number) {
             Some(answered) if answered.checksum != checksum => {
-                Err(ProposeError::NumberTaken { number })
+                Err(ProposeError::SequenceReused { number })
             }
             answered => Ok(answered.map(|answered| answered.response.clone())),
         }
@@ -177,12 +181,12 @@ impl Sessions {
     /// # Panics
     ///
     /// Panics if the session does not exist. Call [`attempt`](Self::attempt) first.
-    pub fn answered(&mut self, once: Once, checksum: u32, response: Option<Bytes>) {
-        let known = self.by_id.get_mut(&once.session);
+    pub fn answered(&mut self, request_id: RequestId, checksum: u32, response: Option<Bytes>) {
+        let known = self.by_id.get_mut(&request_id.session);
         let known = known.expect("session should exist after `attempt`");
         let answered = CachedResponse { checksum, response };
         (self.count, self.bytes) = (self.count + 1, self.bytes + answered.bytes());
-        known.answered.insert(once.number, answered);
+        known.answered.insert(request_id.number, answered);
         if let Some(&first) = known.answered.keys().next() {
             if known.answered.len() > ANSWERED_MAX {
                 let (count, bytes) = known.settle(first + 1);
@@ -193,7 +197,7 @@ impl Sessions {
             self.forget_oldest();
         }
         if self.bytes > BYTES_MAX {
-            self.discard_responses(once);
+            self.discard_responses(request_id);
         }
     }
 
@@ -214,7 +218,7 @@ impl Sessions {
 
     /// Discards the oldest responses down to half of the limit, which keeps these scans rare. The
     /// `newest` response is kept if it fits within the limit.
-    fn discard_responses(&mut self, newest: Once) {
+    fn discard_responses(&mut self, newest: RequestId) {
         for id in self.by_use.values() {
             let answered = self
                 .by_id
@@ -258,7 +262,7 @@ impl CachedResponse {
 codec_struct! {
     SessionState { used, settled, answered }
     CachedResponse { checksum, response }
-    Skipped { index, once, timer }
+    Skipped { index, request_id, timer }
 }
 
 impl Codec for Sessions {
@@ -306,8 +310,8 @@ mod tests {
     /// The session limit in these tests.
     const MOST: usize = 4;
 
-    fn once(session: u64, number: u64, settled: u64) -> Once {
-        Once {
+    fn request_id(session: u64, number: u64, settled: u64) -> RequestId {
+        RequestId {
             session,
             number,
             settled,
@@ -318,15 +322,15 @@ mod tests {
     fn propose(
         sessions: &mut Sessions,
         index: u64,
-        once: Once,
+        request_id: RequestId,
         command: u32,
         response: &'static [u8],
     ) -> Result<Bytes, ProposeError> {
-        match sessions.attempt(index, once, command)? {
+        match sessions.attempt(index, request_id, command)? {
             Some(before) => Ok(before.expect("response should be cached")),
             None => {
                 let response = Bytes::from_static(response);
-                sessions.answered(once, command, Some(response.clone()));
+                sessions.answered(request_id, command, Some(response.clone()));
                 Ok(response)
             }
         }
@@ -346,12 +350,12 @@ mod tests {
     fn p56_retry_returns_the_first_response() {
         let mut sessions = Sessions::default();
         sessions.register(5, 5, MOST);
-        let first = propose(&mut sessions, 6, once(5, 1, 1), 77, b"first");
+        let first = propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"first");
         assert_eq!(first.as_deref(), Ok(&b"first"[..]));
         check(&sessions);
         let mut restored =
             Sessions::from_bytes(sessions.to_bytes()).expect("sessions should decode");
-        let again = propose(&mut restored, 9, once(5, 1, 1), 77, b"second");
+        let again = propose(&mut restored, 9, request_id(5, 1, 1), 77, b"second");
         assert_eq!(again.as_deref(), Ok(&b"first"[..]));
     }
 
@@ -360,25 +364,37 @@ mod tests {
     fn invalid_attempts_are_rejected() {
         let mut sessions = Sessions::default();
         sessions.register(5, 5, MOST);
-        propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
-        propose(&mut sessions, 7, once(5, 2, 2), 78, b"2").expect("new command should apply");
+        propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
+        propose(&mut sessions, 7, request_id(5, 2, 2), 78, b"2").expect("new command should apply");
         let cases = [
             (
-                once(4, 1, 1),
+                request_id(4, 1, 1),
                 77,
                 ProposeError::SessionExpired { session: 4 },
             ),
-            (once(5, 1, 1), 77, ProposeError::Settled { number: 1 }),
-            (once(5, 2, 2), 99, ProposeError::NumberTaken { number: 2 }),
             (
-                once(5, u64::MAX, 2),
-                80,
-                ProposeError::Settled { number: u64::MAX },
+                request_id(5, 1, 1),
+                77,
+                ProposeError::ResponseDiscarded { number: 1 },
             ),
-            (once(5, 3, 9), 80, ProposeError::Settled { number: 3 }),
+            (
+                request_id(5, 2, 2),
+                99,
+                ProposeError::SequenceReused { number: 2 },
+            ),
+            (
+                request_id(5, u64::MAX, 2),
+                80,
+                ProposeError::ResponseDiscarded { number: u64::MAX },
+            ),
+            (
+                request_id(5, 3, 9),
+                80,
+                ProposeError::ResponseDiscarded { number: 3 },
+            ),
         ];
-        for (index, (once, command, error)) in (8..).zip(cases) {
-            let rejected = propose(&mut sessions, index, once, command, b"never");
+        for (index, (request_id, command, error)) in (8..).zip(cases) {
+            let rejected = propose(&mut sessions, index, request_id, command, b"never");
             assert_eq!(rejected, Err(error));
             check(&sessions);
         }
@@ -389,12 +405,13 @@ mod tests {
         let mut sessions = Sessions::default();
         let count = MOST as u64;
         (1..=count).for_each(|index| sessions.register(index, index, MOST));
-        propose(&mut sessions, count + 1, once(1, 1, 1), 7, b"used").expect("session should exist");
+        propose(&mut sessions, count + 1, request_id(1, 1, 1), 7, b"used")
+            .expect("session should exist");
         sessions.register(count + 2, count + 2, MOST);
         check(&sessions);
-        let expired = propose(&mut sessions, count + 3, once(2, 1, 1), 7, b"");
+        let expired = propose(&mut sessions, count + 3, request_id(2, 1, 1), 7, b"");
         assert_eq!(expired, Err(ProposeError::SessionExpired { session: 2 }));
-        let kept = propose(&mut sessions, count + 4, once(1, 1, 1), 7, b"");
+        let kept = propose(&mut sessions, count + 4, request_id(1, 1, 1), 7, b"");
         assert_eq!(kept.as_deref(), Ok(&b"used"[..]));
     }
 
@@ -404,22 +421,22 @@ mod tests {
         sessions.register(1, 1, MOST);
         let count = ANSWERED_MAX as u64 + 1;
         for number in 1..=count {
-            propose(&mut sessions, 1 + number, once(1, number, 1), 7, b"")
+            propose(&mut sessions, 1 + number, request_id(1, number, 1), 7, b"")
                 .expect("new command should apply");
         }
         check(&sessions);
-        let oldest = propose(&mut sessions, 2 * count, once(1, 1, 1), 7, b"");
-        assert_eq!(oldest, Err(ProposeError::Settled { number: 1 }));
+        let oldest = propose(&mut sessions, 2 * count, request_id(1, 1, 1), 7, b"");
+        assert_eq!(oldest, Err(ProposeError::ResponseDiscarded { number: 1 }));
         let large: &'static [u8] = &[7; BYTES_MAX / 2];
         sessions.register(3 * count, 3 * count, MOST);
         for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
-            let (index, once) = (3 * count + number, once(3 * count, number, settled));
-            propose(&mut sessions, index, once, 7, large).expect("new command should apply");
+            let (index, request_id) = (3 * count + number, request_id(3 * count, number, settled));
+            propose(&mut sessions, index, request_id, 7, large).expect("new command should apply");
             check(&sessions);
         }
         assert_eq!(sessions.by_id.len(), 2, "sizes should evict no session");
         let mut retry =
-            |number| sessions.attempt(4 * count + number, once(3 * count, number, 1), 7);
+            |number| sessions.attempt(4 * count + number, request_id(3 * count, number, 1), 7);
         assert_eq!(retry(1), Ok(Some(None)), "the response should be discarded");
         assert_eq!(retry(3), Ok(Some(Some(large.into()))));
     }
@@ -434,10 +451,10 @@ mod tests {
                     sessions.register(id, 2 * index, usize::MAX);
                 }
                 assert_eq!(
-                    sessions.attempt(2 * index + 1, once(id, number, 1), 7),
+                    sessions.attempt(2 * index + 1, request_id(id, number, 1), 7),
                     Ok(None)
                 );
-                sessions.answered(once(id, number, 1), 7, response.clone());
+                sessions.answered(request_id(id, number, 1), 7, response.clone());
             }
             sessions.by_id.into_keys().next()
         };
@@ -451,7 +468,7 @@ mod tests {
     fn closed_session_is_removed() {
         let mut sessions = Sessions::default();
         sessions.register(5, 5, MOST);
-        propose(&mut sessions, 6, once(5, 1, 1), 77, b"1").expect("new command should apply");
+        propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
         sessions.close(5);
         assert_eq!(sessions, Sessions::default());
     }

@@ -33,8 +33,8 @@ pub struct LeaderQueries {
 impl LeaderQueries {
     /// Returns whether adding `query` would stay within the limits. If no query is pending, a query
     /// of any size is accepted.
-    pub fn has_room_for(&self, query: &[u8], bytes_max: usize) -> bool {
-        let is_full = self.bytes > 0 && self.bytes + query.len() > bytes_max;
+    pub fn has_room_for(&self, query: &[u8], max_bytes: usize) -> bool {
+        let is_full = self.bytes > 0 && self.bytes + query.len() > max_bytes;
         self.sent.len() < COUNT_MAX && !is_full
     }
 

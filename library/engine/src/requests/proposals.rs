@@ -21,20 +21,17 @@ use std::collections::VecDeque;
 use std::ops::RangeBounds;
 
 use bytes::Bytes;
-use little_raft_core::{
-    Entry, EntryKind, Input, Now, Position, Proposal, Raft, Rejection, prefix_of,
-};
+use little_raft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
 
 use crate::error::{ProposeError, UnknownCause};
 use crate::flight_recorder::RecordedRaft;
-use crate::is_due;
 use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
 use crate::requests::submission::Submission;
 use crate::requests::version_gate::VersionGate;
 use crate::stopwatch::Stopwatch;
-use crate::{RETRY, after};
+use crate::{RETRY, after, is_due};
 
 /// The uncommitted commands. `sent` followed by `unsent` is the order of submission.
 pub struct Proposals<R> {
@@ -47,7 +44,7 @@ pub struct Proposals<R> {
     numbers: NumberGenerator,
     /// The total size of both queues in bytes.
     bytes: usize,
-    bytes_max: usize,
+    max_bytes: usize,
     /// The end of the backoff after a transient rejection. Nothing is sent before this time.
     retry_at: u64,
     /// If the last attempt has not reached the local log by this time, a no-op is sent to detect
@@ -70,15 +67,15 @@ struct Attempt<R> {
 }
 
 impl<R: Send + 'static> Proposals<R> {
-    /// Creates a queue that holds at most `bytes_max` bytes of commands.
-    pub fn new(numbers: NumberGenerator, bytes_max: usize) -> Self {
+    /// Creates a queue that holds at most `max_bytes` bytes of commands.
+    pub fn new(numbers: NumberGenerator, max_bytes: usize) -> Self {
         Self {
             sent: VecDeque::new(),
             term: 0,
             unsent: VecDeque::new(),
             numbers,
             bytes: 0,
-            bytes_max,
+            max_bytes,
             retry_at: 0,
             noop_at: 0,
             window: usize::MAX,
@@ -89,7 +86,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Queues a command, or rejects it if the queue is full. An empty queue accepts a command of
     /// any size.
     pub fn add(&mut self, mut submission: Submission<R>, ended: &mut Completions) {
-        let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.bytes_max;
+        let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.max_bytes;
         self.bytes += submission.bytes();
         if is_full {
             return self.fail(submission, ProposeError::Busy, ended);
@@ -119,7 +116,7 @@ impl<R: Send + 'static> Proposals<R> {
                 let current = self.term;
                 self.fail(
                     submission,
-                    ProposeError::OtherTerm { wanted, current },
+                    ProposeError::TermMismatch { wanted, current },
                     ended,
                 );
                 continue;
@@ -208,7 +205,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Records that the entries up to `last` are committed, and returns their waiters for the
     /// applier.
-    pub fn committed(&mut self, last: Position, raft: &Raft) -> Waiters<R> {
+    pub fn committed(&mut self, last: LogId, raft: &Raft) -> Waiters<R> {
         let mut waiting = Waiters::new();
         // Check the term as well as the index, because another leader may have replaced the
         // attempt's entry with a different entry.
@@ -281,7 +278,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Handles a snapshot that replaces the entries up to `last`. The snapshot does not indicate
     /// which attempts were among those entries, so the outcome of any attempt that it may cover is
     /// unknown.
-    pub fn covered_by_snapshot(&mut self, last: Position, ended: &mut Completions) {
+    pub fn covered_by_snapshot(&mut self, last: LogId, ended: &mut Completions) {
         if last.term >= self.term {
             let first_after = self
                 .sent

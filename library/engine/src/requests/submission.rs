@@ -26,7 +26,7 @@ pub struct Submission<R> {
     /// The last version barrier that was requested before the command was submitted.
     pub(super) previous_barrier: u64,
     /// The timeout, if it differs from the default.
-    pub within: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// The monotonic time of submission, if known.
     pub submitted_at: Option<u64>,
     /// Records the command's progress, if the caller requested that.
@@ -50,7 +50,7 @@ impl<R> Submission<R> {
             term: None,
             min_version: 0,
             previous_barrier: 0,
-            within: None,
+            timeout: None,
             submitted_at: None,
             stopwatch: None,
             waiter,

@@ -82,7 +82,7 @@ pub(super) fn may_wait<M: RawStateMachine>(input: &EngineInput<M>) -> bool {
 pub(super) fn may_overtake<M: RawStateMachine>(input: &EngineInput<M>) -> bool {
     matches!(
         input,
-        EngineInput::Applied(_) | EngineInput::Raft(Input::Message(_) | Input::Flushed(_))
+        EngineInput::Applied(_) | EngineInput::Raft(Input::Message(_) | Input::Synced(_))
     )
 }
 

@@ -151,7 +151,7 @@ impl Compaction {
     /// snapshot after another.
     pub fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
         let held = followers.map(|follower| {
-            let least = self.sample_before(self.held_bytes_max(follower));
+            let least = self.sample_before(self.max_held_bytes(follower));
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
@@ -168,10 +168,10 @@ impl Compaction {
     /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
     /// number of snapshot bytes that the follower has received, because the log is not expected to
     /// grow faster than the snapshot is transferred.
-    fn held_bytes_max(&self, follower: ActiveFollower) -> u64 {
+    fn max_held_bytes(&self, follower: ActiveFollower) -> u64 {
         let wanted = follower
             .snapshot_bytes
-            .saturating_add(self.config.held_bytes_max);
+            .saturating_add(self.config.max_held_bytes);
         // Limit the retained entries to the remaining free space, so that they use at most half of
         // the space that would otherwise be free.
         wanted.min(self.free_bytes.unwrap_or(u64::MAX))
@@ -179,7 +179,7 @@ impl Compaction {
 
     fn step_bytes(&self) -> u64 {
         let step = STEP_BYTES.min(self.config.tail_bytes);
-        step.min(self.config.held_bytes_max)
+        step.min(self.config.max_held_bytes)
     }
 
     fn is_worth_compacting(&self, index: u64) -> bool {
@@ -224,7 +224,7 @@ impl Compaction {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use little_raft_core::{EntryKind, Position};
+    use little_raft_core::{EntryKind, LogId};
 
     use super::*;
 
@@ -234,7 +234,7 @@ mod tests {
         EngineConfig {
             tail_entries: 100,
             tail_bytes: 10 * MIB as u64,
-            held_bytes_max: 50 * MIB as u64,
+            max_held_bytes: 50 * MIB as u64,
             ..EngineConfig::default()
         }
     }
@@ -338,7 +338,7 @@ mod tests {
     #[test]
     fn entries_from_before_a_restart_count_toward_the_tail() {
         let entry = |index| Entry {
-            position: Position::new(index, 1),
+            position: LogId::new(index, 1),
             proposal: 0,
             kind: EntryKind::Command,
             time: 0,

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use little_raft_core::{Codec, Membership, Position, SnapshotMeta};
+use little_raft_core::{Codec, LogId, Membership, SnapshotMeta};
 
 use super::reconcile::reset_log;
 use crate::error::StartError;
@@ -25,14 +25,14 @@ pub(super) fn import<M: RawStateMachine>(
         return Ok(());
     }
     // An index from the application's previous log must not be mistaken for one of the new log.
-    let position = Position::new(M::Kind::applied_index(machine).unwrap_or(0) + 1, 1);
+    let position = LogId::new(M::Kind::applied_index(machine).unwrap_or(0) + 1, 1);
     let base = SnapshotMeta {
         position,
         membership: Membership::initial(members.iter().cloned()),
         terms: [position].into(),
     };
     let failed = |error: io::Error| StartError::Machine(error.into());
-    if M::Kind::durable(machine).is_some() {
+    if M::Kind::last_persisted(machine).is_some() {
         commit(machine, &base).map_err(failed)?;
     } else {
         let sessions = Sessions::default().to_bytes();
@@ -55,7 +55,7 @@ fn commit<M: RawStateMachine>(machine: &mut M, base: &SnapshotMeta) -> io::Resul
         &library_state(base, &Sessions::default()),
     )?;
     M::Kind::sync(machine)?;
-    if M::Kind::durable(machine).is_some_and(|(durable, _)| durable != base.position) {
+    if M::Kind::last_persisted(machine).is_some_and(|(durable, _)| durable != base.position) {
         let text = "cannot import the state, because `sync` has not made it durable";
         return Err(io::Error::other(text));
     }

@@ -9,7 +9,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use little_raft_core::{Entry, Identity, Position, Restored, SnapshotMeta};
+use little_raft_core::{Entry, Identity, LogId, Restored, SnapshotMeta};
 use thiserror::Error;
 
 use crate::error::{StartError, StorageError};
@@ -32,14 +32,14 @@ pub struct MissingState {
 pub enum SnapshotRejected {
     /// There would be a gap between the snapshot and the log.
     #[error("its snapshot ends at {0}, before this member's log begins")]
-    TooOld(Position),
+    TooOld(LogId),
     /// The snapshot may come from a different cluster with the same id. Such a cluster can exist if
     /// members lost their data and then bootstrapped again.
     #[error("its snapshot may belong to another cluster")]
-    OtherCluster,
+    ClusterMismatch,
     /// The snapshot conflicts with the log, so one of the two replicas has lost committed entries.
     #[error("its snapshot conflicts with the committed entry at {0}")]
-    ConflictingLog(Position),
+    ConflictingLog(LogId),
     /// The snapshot was incomplete or corrupt.
     #[error("its snapshot could not be copied: {0}")]
     Broken(#[from] io::Error),
@@ -99,7 +99,7 @@ impl MissingState {
         stream::copy_verified(stream, &mut sink)?;
         sink.finish()?;
         // Remove the older snapshots, because they are corrupt or end before the start of the log.
-        Ok(self.snapshots.remove_to(base.position.index - 1)?)
+        Ok(self.snapshots.remove_up_to(base.position.index - 1)?)
     }
 
     fn check(&self, base: &SnapshotMeta) -> Result<(), SnapshotRejected> {
@@ -116,7 +116,7 @@ impl MissingState {
             .filter_map(|membership| membership.instance);
         let is_same_instance = instances.any(|own| Some(own) == base.membership.instance);
         if !(is_bound || is_same_instance) || !base.is_plausible() {
-            return Err(SnapshotRejected::OtherCluster);
+            return Err(SnapshotRejected::ClusterMismatch);
         }
         // If the snapshot and the log agree on the newest entry that is committed in both, they
         // also agree on all earlier entries (Log Matching, Raft §5.3).

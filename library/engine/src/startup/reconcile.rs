@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft_core::{Entry, Membership, Position, Restored, SnapshotMeta, Write};
+use little_raft_core::{Entry, LogId, Membership, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
 use crate::machine::sessions::{Sessions, library_state};
@@ -144,7 +144,7 @@ fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), Stora
 
 /// Describes why the snapshot that precedes the first log entry is corrupt. The storage skipped
 /// that snapshot when it was opened.
-fn describe_corruption(files: &dyn SnapshotFiles, position: Position) -> String {
+fn describe_corruption(files: &dyn SnapshotFiles, position: LogId) -> String {
     let opened = files.open(position).map_err(|error| error.to_string());
     let read = opened.and_then(|mut stream| {
         io::copy(&mut stream, &mut io::sink()).map_err(|error| error.to_string())
@@ -165,7 +165,7 @@ pub fn persisted_meta<M: RawStateMachine>(
         membership: log.membership.clone(),
         ..SnapshotMeta::default()
     };
-    match M::Kind::durable(machine) {
+    match M::Kind::last_persisted(machine) {
         Some((position, library)) if position.index > 0 => {
             let (base, sessions) = library.read().map_err(|error| {
                 let text = format!("the state machine has no valid library state: {error}");
@@ -197,7 +197,9 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, opened: 
     // state machine unchanged, because the same instance is reused when the replica restarts after
     // the repair.
     let is_followed = newest.position.index >= log.base.position.index;
-    ahead && is_followed && (M::Kind::durable(machine).is_none() || !own_is_in_log || !log_reaches)
+    ahead
+        && is_followed
+        && (M::Kind::last_persisted(machine).is_none() || !own_is_in_log || !log_reaches)
 }
 
 /// Restores the newest snapshot. The storage has already skipped corrupt ones.

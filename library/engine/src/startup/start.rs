@@ -136,7 +136,7 @@ impl StartingReplica {
         engine.support_version(M::Kind::version(&machine));
         engine.versions_changed(sessions.versions.clone());
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
-        let state = Replicated::new(machine, at, sessions, applier.sessions_max);
+        let state = Replicated::new(machine, at, sessions, applier.max_sessions);
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable());
         let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
         engine.watch_encoding(applier.is_encoding.clone());
@@ -158,10 +158,10 @@ fn check_role<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
     let members = newest_membership(&opened.restored);
     // While a replica catches up, its membership may still list a former replica with the same id.
     let own = members.member(id);
-    let own = own.filter(|member| member.may_be(opened.identity.directory_id));
+    let own = own.filter(|member| member.matches_directory(opened.identity.directory_id));
     match own.map(|member| member.witness) {
         Some(true) if !M::Kind::IS_WITNESS => Err(StartError::IsWitness { id }),
-        Some(false) if M::Kind::IS_WITNESS => Err(StartError::NoWitness { id }),
+        Some(false) if M::Kind::IS_WITNESS => Err(StartError::NotAWitness { id }),
         _ => Ok(()),
     }
 }

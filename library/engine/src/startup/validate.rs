@@ -1,7 +1,7 @@
 //! Completes and validates the state that a storage has restored. Without these checks, a storage
 //! that omits a field would later cause a panic or a log reset.
 
-use little_raft_core::{Entry, EntryKind, Membership, Position, ReplicaId, Restored};
+use little_raft_core::{Entry, EntryKind, LogId, Membership, ReplicaId, Restored};
 
 use crate::error::StartError;
 use crate::storage::Opened;
@@ -97,7 +97,7 @@ pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartErro
         ),
     ];
     match rules.into_iter().find(|(_, holds, _)| !holds) {
-        Some((part, _, problem)) => Err(StartError::Contradiction { part, problem }),
+        Some((part, _, problem)) => Err(StartError::InconsistentStorage { part, problem }),
         None => Ok(()),
     }
 }
@@ -113,7 +113,7 @@ fn are_terms_sound(restored: &Restored) -> bool {
     let Some((first, newest)) = terms.first().zip(terms.last()) else {
         return restored.last == begin.index;
     };
-    let rises = |pair: &[Position]| pair[0].index < pair[1].index && pair[0].term < pair[1].term;
+    let rises = |pair: &[LogId]| pair[0].index < pair[1].index && pair[0].term < pair[1].term;
     let begins = first.index == begin.index + 1 && first.term >= begin.term.max(1);
     begins && newest.index <= restored.last && terms.windows(2).all(rises)
 }

@@ -41,7 +41,7 @@ mod tests {
             |id, reason| peer_faults.should_report(&RaftEvent::Ignored(ReplicaId(id), reason));
         assert!(should_report(1, IgnoreReason::SenderDirectoryId));
         assert!(!should_report(1, IgnoreReason::SenderDirectoryId));
-        assert!(should_report(1, IgnoreReason::OtherRecipient));
+        assert!(should_report(1, IgnoreReason::RecipientMismatch));
         assert!(should_report(2, IgnoreReason::SenderDirectoryId));
         let news = (0..1_000).filter(|id| should_report(*id, IgnoreReason::StaleIncarnation));
         assert!(news.count() < REPORTED_MAX, "reports should be limited");

@@ -11,7 +11,7 @@ use crate::stopwatch::Stopwatch;
 const BATCHES_MAX: usize = 1_024;
 
 /// The stages of an entry that is in the log.
-const IN_LOG: [Stage; 3] = [Stage::Flushed, Stage::Committed, Stage::Applied];
+const IN_LOG: [Stage; 3] = [Stage::Synced, Stage::Committed, Stage::Applied];
 
 /// A batch or entry whose time in a stage is being measured.
 enum Timer {
@@ -105,7 +105,7 @@ impl Stages {
                     Timer::Entry(stopwatch) => {
                         stopwatch.enter(Some(IN_LOG[at + 1]), now);
                         // The response ends the last stage.
-                        if stage == Stage::Flushed {
+                        if stage == Stage::Synced {
                             later[0].push_back((last, Timer::Entry(stopwatch)));
                         }
                     }
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn stage_durations_add_up_to_the_latency() {
-        use Stage::{Applied, Committed, Flushed};
+        use Stage::{Applied, Committed, Synced};
         let one = [
             (10, [6, 4, 4, 4]),
             (15, [6, 6, 4, 4]),
@@ -167,11 +167,11 @@ mod tests {
         ];
         assert_eq!(
             passed(true, &one),
-            [(Flushed, 5), (Committed, 20), (Applied, 1)]
+            [(Synced, 5), (Committed, 20), (Applied, 1)]
         );
         assert_eq!(
             passed(false, &one),
-            [(Flushed, 5), (Applied, 1)],
+            [(Synced, 5), (Applied, 1)],
             "a follower should not report the commit stage"
         );
         // The followers are faster than the local disk, and one sync covers two batches.
@@ -181,7 +181,7 @@ mod tests {
             (20, [7, 7, 7, 4]),
             (21, [7; 4]),
         ];
-        let times = [(Flushed, 10), (Flushed, 8), (Committed, 0), (Applied, 1)];
+        let times = [(Synced, 10), (Synced, 8), (Committed, 0), (Applied, 1)];
         assert_eq!(passed(true, &two), times);
     }
 
@@ -218,6 +218,6 @@ mod tests {
                 .is_empty()
         );
         let flushed = stages.poll(7, (2, false), reached([12, 12, 5, 5]));
-        assert_eq!(flushed, [(Stage::Flushed, Duration::from_nanos(4))]);
+        assert_eq!(flushed, [(Stage::Synced, Duration::from_nanos(4))]);
     }
 }

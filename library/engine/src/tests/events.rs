@@ -27,7 +27,7 @@ fn election_events_report_their_causes() {
     let step_down = StepDown::Transferred(id(second));
     await_raft_event(&mut cluster, first, RaftEvent::SteppedDown(step_down));
     let campaign = Campaign::Transfer(id(first));
-    await_raft_event(&mut cluster, second, RaftEvent::Campaigns(campaign));
+    await_raft_event(&mut cluster, second, RaftEvent::ElectionStarted(campaign));
 
     cluster.isolate(second);
     await_raft_event(
@@ -37,7 +37,7 @@ fn election_events_report_their_causes() {
     );
     let third = cluster.await_successor(second);
     await_event(&mut cluster, third, |event| match *event {
-        Event::Raft(RaftEvent::Campaigns(Campaign::Silence(leader, time))) => {
+        Event::Raft(RaftEvent::ElectionStarted(Campaign::Silence(leader, time))) => {
             leader == Some(id(second)) && time >= ELECTION
         }
         _ => false,

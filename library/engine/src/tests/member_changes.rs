@@ -22,7 +22,7 @@ fn member_count(cluster: &Cluster, node: usize) -> usize {
 
 /// Returns the error of a change that times out after the leader has detected a silent member.
 fn time_out(cluster: &mut Cluster, node: usize, change: Change) -> MembersError {
-    let pending = cluster.nodes[node].change_with([change], |it| it.within = 4 * ELECTION);
+    let pending = cluster.nodes[node].change_with([change], |it| it.timeout = 4 * ELECTION);
     cluster.wait(pending).expect_err("change should time out")
 }
 
@@ -84,7 +84,7 @@ fn add_fails_if_member_is_removed_before_promotion() {
     cluster.until(|cluster| member_count(cluster, leader) == 4);
     cluster.change(leader, Change::Remove(id(NEW))).unwrap();
     let (error, members) = (cluster.wait(add).unwrap_err(), vec![id(NEW)]);
-    assert_eq!(error, MembersError::Undone { members });
+    assert_eq!(error, MembersError::Superseded { members });
     let text = error.to_string();
     assert!(text.contains("replica 4 joined, but was removed or demoted"));
 }
@@ -151,7 +151,7 @@ fn invalid_replacement_is_rejected_without_changes() {
     let version = cluster.nodes[leader].raft().membership().version;
     let mut remove_all = vec![replace(0, NEW)];
     remove_all.extend([0, 1, 2].map(id).map(Change::Remove));
-    for (changes, expecting, text) in [
+    for (changes, if_version, text) in [
         (vec![replace(8, NEW)], None, "replica 9 is not a member"),
         (vec![replace(0, 2)], None, "replica 3 is already a member"),
         (
@@ -163,7 +163,7 @@ fn invalid_replacement_is_rejected_without_changes() {
     ] {
         for node in [leader, follower] {
             let change =
-                cluster.nodes[node].change_with(&changes[..], |it| it.expecting = expecting);
+                cluster.nodes[node].change_with(&changes[..], |it| it.if_version = if_version);
             let error = cluster.wait(change).unwrap_err().to_string();
             assert!(error.contains(text), "{error}");
             assert!(error.contains("nothing was changed"), "{error}");

@@ -14,8 +14,8 @@ use little_raft_core::message::{
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
 use little_raft_core::{
-    Apply, Codec, Config, Entry, EntryKind, Identity, Input, Member, Membership, Message, Now,
-    Position, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
+    Apply, Codec, Config, Entry, EntryKind, Identity, Input, LogId, Member, Membership, Message,
+    Now, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
 };
 
 use super::*;
@@ -111,21 +111,21 @@ fn engine_of(election: Duration, applied: u64) -> Engine<Nothing> {
         election,
     };
     if applied > 0 {
-        let entries = (1..=applied).map(|index| entry(Position::new(index, 1)));
+        let entries = (1..=applied).map(|index| entry(LogId::new(index, 1)));
         restored.tail = entries.collect();
-        restored.terms = vec![Position::new(1, 1)];
+        restored.terms = vec![LogId::new(1, 1)];
         restored.last = applied;
         (restored.hard_state.term, restored.hard_state.committed) = (1, applied);
     }
     let limits = EngineConfig {
-        proposals_bytes_max: 4_000,
-        reads_count_max: 1,
+        max_proposal_bytes: 4_000,
+        max_reads: 1,
         ..EngineConfig::default()
     };
     Engine::new(config, limits, restored, applied, [], START).expect("config should be valid")
 }
 
-fn entry(position: Position) -> Entry {
+fn entry(position: LogId) -> Entry {
     Entry {
         position,
         proposal: 0,
@@ -314,7 +314,7 @@ fn log_is_retained_from_the_older_snapshot() {
 /// Saves a snapshot at `index`, and returns the log's new base index if it changes.
 fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Option<u64> {
     let base = SnapshotMeta {
-        position: Position::new(index, 1),
+        position: LogId::new(index, 1),
         membership: engine.raft().membership().clone(),
         ..SnapshotMeta::default()
     };
@@ -392,7 +392,7 @@ fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let now = seconds_after(now, 61);
     log_begins_after(&mut engine, now, 8);
     assert_eq!(log_begins_after(&mut engine, now, 12), Some(8));
-    let (prev, hint) = (30, Position::default());
+    let (prev, hint) = (30, LogId::default());
     let lacks_all = AppendOutcome::Rejected { prev, hint };
     reply_from_2(&mut engine, now, lacks_all);
     // Replica 3 is unreachable, and replica 2 receives its snapshot very slowly.
@@ -439,7 +439,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
 /// grows from `before` to `bytes`.
 fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) {
     let base = SnapshotMeta {
-        position: Position::new(12, 1),
+        position: LogId::new(12, 1),
         ..SnapshotMeta::default()
     };
     let (sessions, view) = (bytes::Bytes::new(), Vec::new());
@@ -485,7 +485,7 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
             }
         }
         if let Some(write) = outputs.write {
-            let flushed = Input::Flushed(write.write.number);
+            let flushed = Input::Synced(write.write.number);
             engine.step(now, EngineInput::Raft(flushed));
         }
     }
@@ -506,7 +506,7 @@ fn corrupt_command_is_not_applied() {
     let mut applier = applier(Membership::default(), &MemoryStorage::new());
     let rotten = Entry {
         payload: bytes::Bytes::from_static(b"what was propose!"),
-        ..entry(Position::new(1, 1))
+        ..entry(LogId::new(1, 1))
     };
     let work = ApplyWork::Batch(Batch {
         apply: Apply::Entries(vec![[rotten].into()]),
@@ -543,7 +543,7 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
 /// resets the log.
 #[test]
 fn snapshot_may_overtake_the_applier() {
-    let (mut storage, at) = (MemoryStorage::new(), Position::new(9, 1));
+    let (mut storage, at) = (MemoryStorage::new(), LogId::new(9, 1));
     let mut applier = applier(Membership::default(), &storage);
     let base = SnapshotMeta {
         position: at,
@@ -568,7 +568,7 @@ fn snapshot_may_overtake_the_applier() {
             waiters: [waiter].into(),
         }),
         ApplyWork::Batch(Batch {
-            apply: Apply::Entries(vec![[entry(Position::new(4, 1))].into()]),
+            apply: Apply::Entries(vec![[entry(LogId::new(4, 1))].into()]),
             waiters: VecDeque::new(),
         }),
         ApplyWork::Read(task),
@@ -597,11 +597,11 @@ fn entries_below_an_installed_snapshot_are_not_exported() {
         number: 1,
         hard_state: Default::default(),
         base: None,
-        entries: [entry(Position::new(1, 1))].into(),
+        entries: [entry(LogId::new(1, 1))].into(),
     }]);
     written.expect("writing to memory should succeed");
     let base = SnapshotMeta {
-        position: Position::new(1, 2),
+        position: LogId::new(1, 2),
         ..SnapshotMeta::default()
     };
     let (sessions, view) = (Sessions::default().to_bytes(), Vec::new());
@@ -642,7 +642,7 @@ fn applied_index_is_published_before_the_response() {
     let waker = Waker::from(probe.clone());
     let polled = pin!(pending).poll(&mut Context::from_waker(&waker));
     assert!(polled.is_pending());
-    let at = Position::new(1, 1);
+    let at = LogId::new(1, 1);
     let work = ApplyWork::Batch(Batch {
         apply: Apply::Entries(vec![[entry(at)].into()]),
         waiters: [(at.index, Waiter::Response(answer))].into(),
@@ -664,7 +664,7 @@ pub(crate) fn heartbeat() -> Message {
         term: 1,
         body: Body::AppendEntries(AppendEntries {
             stamp: Stamp::default(),
-            prev: Position::default(),
+            prev: LogId::default(),
             committed: 0,
             compact_to: 0,
             time: 0,

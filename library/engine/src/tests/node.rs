@@ -221,16 +221,16 @@ impl<M: RawStateMachine + Clone> Node<M> {
     ) -> Pending<M::Response, ProposeError> {
         let command = command.into();
         let bytes = (M::COMMAND_ENCODING.encode)(&command).unwrap();
-        let (kind, payload) = match options.once {
-            Some(once) => (
+        let (kind, payload) = match options.request_id {
+            Some(request_id) => (
                 EntryKind::Session,
-                SessionCommand::Once(once, bytes).to_bytes(),
+                SessionCommand::RequestId(request_id, bytes).to_bytes(),
             ),
             None => (EntryKind::Command, bytes),
         };
         let (answer, pending) = Responder::new();
         let mut submission = Submission::new(kind, payload, Waiter::Response(answer));
-        (submission.term, submission.within) = (options.term, options.within);
+        (submission.term, submission.timeout) = (options.term, options.timeout);
         submission.min_version = M::min_version(&command);
         self.inbox.push(EngineInput::Propose(submission));
         pending
@@ -256,8 +256,8 @@ impl<M: RawStateMachine + Clone> Node<M> {
         let (answer, pending) = Responder::new();
         let mut request = ChangeRequest {
             changes: changes.into(),
-            expecting: None,
-            within: Duration::from_secs(60),
+            if_version: None,
+            timeout: Duration::from_secs(60),
             awaits_voters: true,
             answer,
         };

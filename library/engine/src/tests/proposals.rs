@@ -17,7 +17,7 @@ struct Follower {
     now: Now,
     /// The current leader's term. `last` is the last entry that a leader has sent.
     term: u64,
-    last: Position,
+    last: LogId,
     forwards: Vec<Forward>,
     /// The withheld sync completions while the disk is stalled.
     late_flushes: Option<Vec<EngineInput<Nothing>>>,
@@ -30,7 +30,7 @@ impl Follower {
             applier: applier(Membership::default(), &MemoryStorage::new()),
             now: START,
             term: 1,
-            last: Position::default(),
+            last: LogId::default(),
             forwards: Vec::new(),
             late_flushes: None,
         };
@@ -57,7 +57,7 @@ impl Follower {
             let stages = stopwatch.stages();
             [
                 None,
-                Some(Stage::Flushed),
+                Some(Stage::Synced),
                 Some(Stage::Committed),
                 Some(Stage::Applied),
             ]
@@ -89,7 +89,7 @@ impl Follower {
             |Forward {
                  number, proposal, ..
              }| {
-                self.last = Position::new(self.last.index + 1, self.term);
+                self.last = LogId::new(self.last.index + 1, self.term);
                 Entry {
                     position: self.last,
                     proposal: *number,
@@ -114,7 +114,7 @@ impl Follower {
 
     /// Simulates the election of a new leader whose log ends at `last`, and delivers that leader's
     /// first entry without committing it.
-    fn elect(&mut self, last: Position) {
+    fn elect(&mut self, last: LogId) {
         (self.term, self.last) = (self.term + 1, last);
         let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
         self.append(
@@ -160,7 +160,7 @@ impl Follower {
                     self.forwards.push(forward);
                 }
             }
-            let flushed = |work: LogWork| Input::Flushed(work.write.number);
+            let flushed = |work: LogWork| Input::Synced(work.write.number);
             let flushes = self.late_flushes.as_mut().unwrap_or(&mut inputs);
             flushes.extend(outputs.write.map(flushed).map(EngineInput::Raft));
             for work in outputs
@@ -198,7 +198,7 @@ fn lost_commands_are_resent_in_order_before_newer_ones() {
     let mut follower = Follower::new();
     let lost = ["a", "b"].map(|command| follower.propose(command));
     let [old, _] = follower.forwarded(["a", "b"]);
-    follower.elect(Position::default());
+    follower.elect(LogId::default());
     let newer = follower.propose("c");
     // Nothing is resent yet, because the old attempts may still be in the log of a later leader.
     follower.forwarded([]);
@@ -218,7 +218,7 @@ fn p55_replaced_command_does_not_get_another_response() {
     let pending = follower.propose("a");
     let [a] = follower.forwarded(["a"]);
     follower.append(&[&a], 0);
-    follower.elect(Position::default());
+    follower.elect(LogId::default());
     follower.commit();
     assert!(!pending.is_ready());
     follower.forwarded(["a"]);
@@ -289,7 +289,7 @@ fn prefix_collision_changes_the_prefix() {
 fn timeout_is_unknown_only_if_the_command_was_sent() {
     let mut follower = Follower::new();
     let sent = follower.propose("a");
-    follower.elect(Position::default());
+    follower.elect(LogId::default());
     let unsent = follower.propose("b");
     follower.pass(EngineConfig::default().timeout);
     assert_eq!(
@@ -307,9 +307,9 @@ fn command_covered_by_a_snapshot_is_unknown_and_not_resent() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     follower.forwarded(["a"]);
-    follower.elect(Position::default());
+    follower.elect(LogId::default());
     let base = SnapshotMeta {
-        position: Position::new(9, 2),
+        position: LogId::new(9, 2),
         membership: follower.engine.raft().membership().clone(),
         ..SnapshotMeta::default()
     };
@@ -332,7 +332,7 @@ fn snapshot_of_a_later_term_resends_commands_after_it() {
     follower.term += 1;
     follower.append(&[], 0);
     let base = SnapshotMeta {
-        position: Position::new(1, 2),
+        position: LogId::new(1, 2),
         membership: follower.engine.raft().membership().clone(),
         ..SnapshotMeta::default()
     };

@@ -5,8 +5,8 @@ use super::*;
 use crate::error::TransferError;
 use crate::proposal::ProposeOptions;
 
-fn within(time: Duration) -> ProposeOptions {
-    ProposeOptions::new().within(time)
+fn with_timeout(time: Duration) -> ProposeOptions {
+    ProposeOptions::new().timeout(time)
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn entries_beyond_new_leaders_log_are_proposed_again() {
 fn proposals_respect_their_timeouts() {
     let (mut cluster, old, _) = Cluster::start();
     let time_out = |cluster: &mut Cluster, command, timeout| {
-        let pending = cluster.nodes[old].propose_with(command, within(timeout));
+        let pending = cluster.nodes[old].propose_with(command, with_timeout(timeout));
         // The timeout starts at the next tick, when the engine receives the proposal.
         cluster.pass(timeout);
         assert!(!pending.is_ready());
@@ -87,7 +87,7 @@ fn proposals_respect_their_timeouts() {
     let error = time_out(&mut cluster, "appended", 40 * TICK);
     assert_eq!(error, ProposeError::Unknown(UnknownCause::Timeout));
     cluster.until(|cluster| cluster.nodes[old].raft().leader().is_none());
-    let patient = cluster.nodes[old].propose_with("patient", within(4 * TIMEOUT));
+    let patient = cluster.nodes[old].propose_with("patient", with_timeout(4 * TIMEOUT));
     let error = time_out(&mut cluster, "parked", 60 * TICK);
     assert_eq!(error, ProposeError::NoLeader);
     cluster.pass(2 * TIMEOUT);

@@ -94,16 +94,16 @@ impl SnapshotFiles for CorruptStorage {
     fn create(&self, _: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StorageError> {
         unreachable!("a scan creates no snapshot")
     }
-    fn open(&self, _: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+    fn open(&self, _: LogId) -> Result<Box<dyn SnapshotStream>, StorageError> {
         Ok(match self.snapshot_error {
             Some(kind) => Box::new(FailingStream(kind)),
             None => Box::new(Cursor::new([0; 100])),
         })
     }
-    fn positions(&self) -> Vec<Position> {
-        vec![Position::new(20, 1)]
+    fn positions(&self) -> Vec<LogId> {
+        vec![LogId::new(20, 1)]
     }
-    fn remove_to(&self, _: u64) -> Result<(), StorageError> {
+    fn remove_up_to(&self, _: u64) -> Result<(), StorageError> {
         unreachable!("the only snapshot must be kept")
     }
 }

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, TICK};
 use super::*;
 use crate::proposal::ProposeOptions;
-use crate::session::{Once, Session};
+use crate::session::{RequestId, Session};
 
 fn register(cluster: &mut Cluster, node: usize) -> Session {
     let (answer, pending) = Responder::new();
@@ -19,9 +19,10 @@ fn propose(
     cluster: &mut Cluster,
     node: usize,
     command: &str,
-    once: Once,
+    request_id: RequestId,
 ) -> Result<usize, ProposeError> {
-    let pending = cluster.nodes[node].propose_with(command, ProposeOptions::new().once(once));
+    let pending =
+        cluster.nodes[node].propose_with(command, ProposeOptions::new().request_id(request_id));
     cluster.wait(pending)
 }
 
@@ -30,8 +31,8 @@ fn p56_snapshot_transfers_sessions() {
     let (mut cluster, leader, follower) =
         <Cluster>::start_with(3, |it| it.applier.snapshot_entries = 20);
     cluster.nodes[follower].stop();
-    let once = register(&mut cluster, leader).once();
-    assert_eq!(propose(&mut cluster, leader, "once", once), Ok(1));
+    let request_id = register(&mut cluster, leader).next_request_id();
+    assert_eq!(propose(&mut cluster, leader, "once", request_id), Ok(1));
     let index = cluster.nodes[leader].raft().last().index;
     cluster.until(|cluster| {
         cluster.propose(leader, "more").unwrap();
@@ -40,7 +41,7 @@ fn p56_snapshot_transfers_sessions() {
     cluster.restart(follower).unwrap();
     let restored = cluster.read(follower).unwrap();
     assert_eq!(restored.snapshots_restored, 1);
-    assert_eq!(propose(&mut cluster, follower, "once", once), Ok(1));
+    assert_eq!(propose(&mut cluster, follower, "once", request_id), Ok(1));
     assert_eq!(cluster.read(follower).unwrap().commands, restored.commands);
 }
 
@@ -49,7 +50,7 @@ fn p56_snapshot_transfers_sessions() {
 fn p56_sessions_survive_restart() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     let mut session = register(&mut cluster, node);
-    let (early, late) = (session.once(), session.once());
+    let (early, late) = (session.next_request_id(), session.next_request_id());
     assert_eq!(propose(&mut cluster, node, "early", early), Ok(1));
     cluster.take_snapshot(node).unwrap();
     assert_eq!(propose(&mut cluster, node, "late", late), Ok(2));
@@ -69,10 +70,12 @@ fn p56_commands_apply_once_across_failovers() {
     // Each round starts the partition at another stage of replication.
     for round in 0..6 {
         let leader = cluster.leader();
-        let keys = sessions.each_mut().map(Session::once);
+        let keys = sessions.each_mut().map(Session::next_request_id);
         let commands = [0, 1, 2].map(|node| format!("{round}: {node}"));
         let attempt = |cluster: &mut Cluster, node: usize| {
-            let options = ProposeOptions::new().once(keys[node]).within(50 * TICK);
+            let options = ProposeOptions::new()
+                .request_id(keys[node])
+                .timeout(50 * TICK);
             cluster.nodes[node].propose_with(&commands[node], options)
         };
         let mut attempts = [0, 1, 2].map(|node| Some(attempt(&mut cluster, node)));
@@ -98,7 +101,7 @@ fn p56_commands_apply_once_across_failovers() {
         sessions
             .iter_mut()
             .zip(keys)
-            .for_each(|(session, once)| session.settle(once));
+            .for_each(|(session, request_id)| session.acknowledge(request_id));
         proposed.extend(commands);
         let mut applied = cluster.read(leader).unwrap().commands;
         applied.sort();
@@ -110,21 +113,25 @@ fn p56_commands_apply_once_across_failovers() {
 fn invalid_session_attempts_are_rejected() {
     let (mut cluster, leader, follower) = Cluster::start();
     let mut session = register(&mut cluster, leader);
-    let (first, open) = (session.once(), session.once());
-    session.settle(first);
-    let third = session.once();
+    let (first, open) = (session.next_request_id(), session.next_request_id());
+    session.acknowledge(first);
+    let third = session.next_request_id();
     assert_eq!(propose(&mut cluster, leader, "third", third), Ok(1));
     let session = session.id() + 1_000;
-    let unknown = Once { session, ..open };
-    for (command, once, error) in [
-        ("first", first, ProposeError::Settled { number: 1 }),
+    let unknown = RequestId { session, ..open };
+    for (command, request_id, error) in [
+        (
+            "first",
+            first,
+            ProposeError::ResponseDiscarded { number: 1 },
+        ),
         ("open", unknown, ProposeError::SessionExpired { session }),
-        ("other", third, ProposeError::NumberTaken { number: 3 }),
+        ("other", third, ProposeError::SequenceReused { number: 3 }),
     ] {
         assert!(error.to_string().contains("not applied"), "{error}");
         for node in [leader, follower] {
             assert_eq!(
-                propose(&mut cluster, node, command, once),
+                propose(&mut cluster, node, command, request_id),
                 Err(error.clone())
             );
         }

@@ -5,10 +5,10 @@ use super::*;
 #[test]
 fn raised_election_timeout_extends_only_default_deadlines() {
     let mut engine = engine(Duration::from_secs(1));
-    let requests = [Some(EngineConfig::default().timeout), None].map(|within| {
+    let requests = [Some(EngineConfig::default().timeout), None].map(|timeout| {
         let (answer, pending) = Responder::new();
         let mut submission = Submission::command(bytes::Bytes::new(), answer);
-        submission.within = within;
+        submission.timeout = timeout;
         engine.step(START, EngineInput::Propose(submission));
         pending
     });

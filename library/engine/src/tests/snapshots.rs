@@ -73,10 +73,10 @@ fn lagging_replica_catches_up_from_snapshot() {
 /// The follower responds to heartbeats, but cannot write to its log.
 #[test]
 fn log_retained_for_lagging_follower_is_bounded() {
-    for (held_bytes_max, is_compacted) in [(1_000, true), (1_000_000, false)] {
+    for (max_held_bytes, is_compacted) in [(1_000, true), (1_000_000, false)] {
         let (mut cluster, leader, lagging) = <Cluster>::start_with(3, |it| {
             it.applier.snapshot_bytes = (500, 500);
-            it.engine.held_bytes_max = held_bytes_max;
+            it.engine.max_held_bytes = max_held_bytes;
         });
         cluster.nodes[lagging].is_log_blocked = true;
         let needed = cluster.nodes[lagging].raft().last().index + 1;
@@ -94,7 +94,7 @@ fn follower_needs_only_one_snapshot_under_write_load() {
     const STATE_BYTES: u64 = 200_000;
     let (mut cluster, leader, lagging) = <Cluster>::start_with(3, |it| {
         it.applier.snapshot_entries = 20;
-        it.engine.held_bytes_max = STATE_BYTES / 4;
+        it.engine.max_held_bytes = STATE_BYTES / 4;
         it.engine.snapshot_rate = Some(STATE_BYTES / 4);
     });
     cluster.nodes[lagging].stop();

@@ -25,11 +25,11 @@ impl StateMachine for Alarms {
         due
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         self.set.iter().min().copied()
     }
 
-    fn wake(&mut self, context: &Context) {
+    fn on_timer(&mut self, context: &Context) {
         let due = self.set.iter().filter(|due| **due <= context.time);
         self.fired.extend(due.map(|due| (*due, context.time)));
         self.set.retain(|due| *due > context.time);

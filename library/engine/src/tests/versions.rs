@@ -80,7 +80,7 @@ fn version_zero_appends_no_entries() {
     assert_eq!(settled(&mut cluster, 0), (0, vec![]));
     assert_eq!(cluster.propose(0, 0), Ok(0));
     // The only other entry is the first membership.
-    assert_eq!(cluster.nodes[0].raft().last(), Position::new(2, 1));
+    assert_eq!(cluster.nodes[0].raft().last(), LogId::new(2, 1));
 }
 
 #[test]
@@ -154,13 +154,13 @@ fn old_binary_stops_when_it_receives_a_newer_log_or_snapshot() {
 #[test]
 fn limit_holds_the_cluster_version_until_it_is_raised() {
     let mut cluster = cluster(3, 1);
-    cluster.settings.engine.version_max = 1;
+    cluster.settings.engine.max_version = 1;
     assert_eq!(settled(&mut cluster, 0).0, 1);
     (0..3).for_each(|node| restart(&mut cluster, node, 2).unwrap());
     assert_eq!(settled(&mut cluster, 0).0, 1);
     restart(&mut cluster, 0, 1).expect("rollback should still be possible");
 
-    cluster.settings.engine.version_max = 2;
+    cluster.settings.engine.max_version = 2;
     (0..3).for_each(|node| restart(&mut cluster, node, 2).unwrap());
     assert_eq!(settled(&mut cluster, 0).0, 2);
 }

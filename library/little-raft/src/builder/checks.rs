@@ -85,7 +85,7 @@ impl<M: RawStateMachine> Builder<M> {
         let id = self.id;
         match (self.bootstrap.witnesses.contains(&id), M::Kind::IS_WITNESS) {
             (true, false) => Err(StartError::IsWitness { id }),
-            (false, true) => Err(StartError::NoWitness { id }),
+            (false, true) => Err(StartError::NotAWitness { id }),
             _ => Ok(()),
         }
     }

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use little_raft_engine::error::{StartError, StopReason};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_node::{Corruption, HealError, Node, Step};
+use little_raft_node::{Corruption, Node, RepairError, Step};
 
 use super::host::{Factory, RealHost};
-use super::{Builder, command_bytes_max};
+use super::{Builder, max_command_bytes};
 use crate::replica::Replica;
 use crate::runtime::panicked;
 use crate::transport::Inbox;
@@ -42,11 +42,11 @@ impl<M: RawStateMachine> Driver<M> {
             .map_err(|error| StartError::Thread(error.into()))?;
 
         let (mut cluster, has_hosts) = (settings.transport()?, settings.cluster.take().is_none());
-        let message_bytes_max = cluster.max_message_bytes();
-        let runtime = settings.create_runtime(message_bytes_max);
+        let max_message_bytes = cluster.max_message_bytes();
+        let runtime = settings.create_runtime(max_message_bytes);
         let replica = Replica::new(
             runtime.clone(),
-            command_bytes_max(message_bytes_max),
+            max_command_bytes(max_message_bytes),
             has_hosts,
             settings.query_handler,
         );
@@ -57,7 +57,7 @@ impl<M: RawStateMachine> Driver<M> {
             .start(Inbox::new(&bootstrap.settings.address, runtime.clone()))
             .map_err(|error| StartError::Cluster(error.into()))?;
         runtime.use_transport(&cluster);
-        let node = Node::new(bootstrap, settings.healing.clone(), runtime.status.clone());
+        let node = Node::new(bootstrap, settings.repairer.clone(), runtime.status.clone());
         let host = RealHost {
             peers: settings.peers_through(cluster),
             settings,
@@ -154,17 +154,17 @@ impl<M: RawStateMachine> Driver<M> {
         let (runtime, now) = (&self.host.runtime, Instant::now());
         runtime.reject_queued();
         if self.log_at.is_none_or(|at| now >= at) {
-            runtime.warn(HealError::Waiting(reason).to_string());
+            runtime.warn(RepairError::Waiting(reason).to_string());
             self.log_at = Some(now + LOG_INTERVAL);
         }
         runtime.started.set(Ok(()));
         self.host.settings.stopping.wait(delay);
     }
 
-    fn abandon(&self, why: HealError, error: Option<StartError>) -> StartError {
+    fn abandon(&self, why: RepairError, error: Option<StartError>) -> StartError {
         match why {
-            HealError::Removed => return StartError::Stopped(StopReason::Removed),
-            HealError::Alone => {}
+            RepairError::Removed => return StartError::Stopped(StopReason::Removed),
+            RepairError::Alone => {}
             _ => tracing::error!(id = %self.host.settings.id, "cannot repair this member: {why}"),
         }
         error.unwrap_or_else(|| StartError::Stopped(self.node.stop_reason()))

@@ -111,13 +111,13 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
     ) -> Result<(Engine<M>, Workers<M>), StartError> {
         let settings = &self.settings;
         let (mut engine, mut applier) = (settings.engine, ApplierConfig::default());
-        let is_durable = M::Kind::durable(&machine).is_some();
+        let is_durable = M::Kind::last_persisted(&machine).is_some();
         settings
             .options
             .configure(is_durable, &mut config, &mut engine, &mut applier);
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
-        let message_bytes_max = self.peers.0.cluster.max_message_bytes() / 2;
-        config.message_bytes_max = config.message_bytes_max.min(message_bytes_max);
+        let max_message_bytes = self.peers.0.cluster.max_message_bytes() / 2;
+        config.max_message_bytes = config.max_message_bytes.min(max_message_bytes);
         let (mut engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
         if settings.record_writer().is_some() {
             engine.record(self.now());
@@ -180,7 +180,7 @@ impl<M: RawStateMachine> Builder<M> {
             imports: self.imports,
             advertised: self.address.clone(),
             addresses,
-            is_self_healing: self.healing_options.enabled,
+            is_self_healing: self.repair_options.enabled,
             waits_for_all: self.bootstrap.wait_for_all,
             foreign_peers: self.foreign_peers.clone(),
         }

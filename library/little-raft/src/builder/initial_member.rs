@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use little_raft_core::{Member, ReplicaId};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::storage::Storage;
-use little_raft_node::{DAMAGED, WalStorage};
+use little_raft_node::{CORRUPT_DATA, WalStorage};
 
 use super::Builder;
 use crate::client::RemotePeers;
@@ -42,7 +42,7 @@ impl<M: RawStateMachine> Builder<M> {
         if self.joins || self.bootstrap.wait_to_be_added || self.has_custom_storage || !is_listed {
             return None;
         }
-        let file = self.plan_healing().map(|healing| healing.member_file());
+        let file = self.plan_repairs().map(|repairer| repairer.member_file());
         let file = file.transpose().ok()?.flatten();
         Some(InitialMember {
             id: self.id,
@@ -62,7 +62,7 @@ impl InitialMember {
     pub fn is_empty(&self) -> bool {
         matches!(WalStorage::new(&self.log_dir).identity(), Ok(None))
             && !has_log_segments(&self.log_dir)
-            && is_missing_or_empty(&self.log_dir.join(DAMAGED))
+            && is_missing_or_empty(&self.log_dir.join(CORRUPT_DATA))
             && self.state.iter().all(|path| is_missing_or_empty(path))
     }
 

@@ -5,10 +5,10 @@
 
 mod checks;
 mod driver;
-mod healing;
 mod host;
 mod idle;
 pub(crate) mod initial_member;
+mod repair;
 mod state_dir;
 
 use std::io;
@@ -27,7 +27,7 @@ use little_raft_engine::{EngineConfig, Queryable};
 use little_raft_net::Tls;
 #[cfg(feature = "recorder")]
 use little_raft_node::recorder::RecordFiles;
-use little_raft_node::{ForeignPeers, Healing, HealingOptions, SharedStatus};
+use little_raft_node::{ForeignPeers, RepairOptions, Repairer, SharedStatus};
 
 use self::driver::Driver;
 use self::state_dir::Layout;
@@ -67,9 +67,9 @@ pub struct Builder<M> {
     bootstrap: BootstrapOptions,
     options: Options,
     data_dir: Option<PathBuf>,
-    healing_options: HealingOptions,
+    repair_options: RepairOptions,
     /// The repair settings, derived from the other fields at startup.
-    healing: Option<Healing>,
+    repairer: Option<Repairer>,
     layout: Option<Layout>,
     state_dir: Option<PathBuf>,
     /// Whether the state directory had files before the library first opened it.
@@ -110,8 +110,8 @@ impl<M: RawStateMachine> Builder<M> {
             bootstrap: BootstrapOptions::default(),
             options: Options::default(),
             data_dir: None,
-            healing_options: HealingOptions::default(),
-            healing: None,
+            repair_options: RepairOptions::default(),
+            repairer: None,
             layout: None,
             state_dir: None,
             has_existing_state: false,
@@ -268,7 +268,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
-    /// The replica then neither scans for corruption nor [repairs](Self::healing) it, and logs a
+    /// The replica then neither scans for corruption nor [repairs](Self::repair) it, and logs a
     /// warning about that at startup. It also has no member file, so enable
     /// [`wait_for_all`](BootstrapOptions::wait_for_all) if its storage can be lost.
     pub fn storage(mut self, storage: impl Storage) -> Self {
@@ -353,7 +353,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// moves the directory aside, calls `open` again and fetches the state from another replica. Any
     /// other error leaves the directory untouched.
     ///
-    /// `open` is also called after each [repair](Self::healing) of a running replica, once the
+    /// `open` is also called after each [repair](Self::repair) of a running replica, once the
     /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
     /// code must first close the state's files.
     ///
@@ -390,8 +390,8 @@ impl<M: RawStateMachine> Builder<M> {
         factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        self.healing = self.plan_healing();
-        if self.healing.is_none() {
+        self.repairer = self.plan_repairs();
+        if self.repairer.is_none() {
             tracing::warn!(
                 id = %self.id,
                 "self-healing is off or the storage is custom, so corruption is not repaired, and \
@@ -425,28 +425,28 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns a runtime without an engine.
-    fn create_runtime(&self, message_bytes_max: usize) -> Arc<Runtime<M>> {
+    fn create_runtime(&self, max_message_bytes: usize) -> Arc<Runtime<M>> {
         let settings = RuntimeSettings {
-            healing: self.healing.clone(),
+            repairer: self.repairer.clone(),
             timeout: self.options.timeout,
-            chunk_bytes: self.chunk_bytes(message_bytes_max),
+            chunk_bytes: self.chunk_bytes(max_message_bytes),
             stopping: self.stopping.clone(),
             #[cfg(feature = "testing")]
             partition: self.partition.clone(),
         };
         let observer = Observer::new(self.id, self.listener.clone());
-        let status = SharedStatus::new(self.id, self.timing, observer, self.healing.is_some());
+        let status = SharedStatus::new(self.id, self.timing, observer, self.repairer.is_some());
         Arc::new(Runtime::new(status, settings))
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
     /// sent often, and the transfer is not mistaken for a stalled transfer.
-    fn chunk_bytes(&self, message_bytes_max: usize) -> usize {
+    fn chunk_bytes(&self, max_message_bytes: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
         let rate = self.options.snapshot_rate;
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
         let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
-        chunk_bytes.min(message_bytes_max / 2)
+        chunk_bytes.min(max_message_bytes / 2)
     }
 
     /// Returns the flight recorder's writer, if recording is enabled.
@@ -472,8 +472,8 @@ impl<M: RawStateMachine> Builder<M> {
 }
 
 /// Returns the size limit of an encoded command, given that of a message.
-fn command_bytes_max(message_bytes_max: usize) -> usize {
-    message_bytes_max - (2 * Message::OVERHEAD_BYTES).min(message_bytes_max / 2)
+fn max_command_bytes(max_message_bytes: usize) -> usize {
+    max_message_bytes - (2 * Message::OVERHEAD_BYTES).min(max_message_bytes / 2)
 }
 
 impl Builder<Witness> {

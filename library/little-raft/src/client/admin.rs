@@ -49,6 +49,6 @@ impl<M: RawStateMachine> Client<M> {
     /// # Errors
     /// See [`change_members`](Self::change_members).
     pub fn set_timing(&self, timing: Timing) -> Pending<Membership, ClientError> {
-        self.change_members(MemberChange::new().set_timing(timing).within(self.timeout))
+        self.change_members(MemberChange::new().set_timing(timing).timeout(self.timeout))
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use little_raft_core::Codec;
 use little_raft_engine::error::ClientError;
-use little_raft_engine::session::{Once, Session};
+use little_raft_engine::session::{RequestId, Session};
 
 use super::request::{Failure, Request};
 use super::router::Router;
@@ -44,13 +44,19 @@ impl BlockingClient {
         end: Instant,
     ) -> Result<Bytes, ClientError> {
         loop {
-            let once = self.next_key(end)?;
+            let request_id = self.next_key(end)?;
             let command = command.clone();
-            match self.retry(&Request::Propose { once, command }, end) {
+            match self.retry(
+                &Request::Propose {
+                    request_id,
+                    command,
+                },
+                end,
+            ) {
                 // No attempt was applied.
-                Err(Failure::SessionExpired) => self.session.forget(once),
+                Err(Failure::SessionExpired) => self.session.forget(request_id),
                 outcome => {
-                    self.session.settle(once);
+                    self.session.acknowledge(request_id);
                     return Ok(outcome?);
                 }
             }
@@ -58,10 +64,10 @@ impl BlockingClient {
     }
 
     /// Returns the session key for a new command, and registers a session if there is none.
-    fn next_key(&self, end: Instant) -> Result<Once, ClientError> {
+    fn next_key(&self, end: Instant) -> Result<RequestId, ClientError> {
         loop {
-            if let Some(once) = self.session.name() {
-                return Ok(once);
+            if let Some(request_id) = self.session.name() {
+                return Ok(request_id);
             }
             if self.session.begin() {
                 let registered = self.retry(&Request::Register, end);

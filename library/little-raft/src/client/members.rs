@@ -111,10 +111,10 @@ fn attempt(
     outcome: ChangeOutcome,
     end: Instant,
 ) -> Result<ChangeOutcome, ClientError> {
-    let version = change.expecting.unwrap_or(members.version);
+    let version = change.if_version.unwrap_or(members.version);
     if version != members.version {
         let (expected, found) = (version, members.version);
-        let error = MembersError::OtherVersion { expected, found };
+        let error = MembersError::VersionMismatch { expected, found };
         return Err(ClientError::Rejected(error.to_string()));
     }
     let changes = change.changes.clone();

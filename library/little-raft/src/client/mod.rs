@@ -218,13 +218,13 @@ impl<M: RawStateMachine> Client<M> {
     }
 
     /// Changes the membership, and returns the new membership once the change is complete. It uses
-    /// the timeout from [`MemberChange::within`] instead of the client's.
+    /// the timeout from [`MemberChange::timeout`] instead of the client's.
     ///
     /// # Errors
     /// After [`ClientError::Unknown`], the membership may or may not have changed. After any other
     /// error, the change is not in effect.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, ClientError> {
-        self.run(0, change.within, move |client, deadline| {
+        self.run(0, change.timeout, move |client, deadline| {
             members::change(client, &change, deadline)
         })
     }

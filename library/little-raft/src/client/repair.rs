@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Codec, Identity, Member, Membership, ReplicaId, SnapshotMeta};
-use little_raft_node::{Demotion, HealError, PeerReply, Peers};
+use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
 use crate::client::blocking::{BlockingClient, after, read};
 use crate::client::request::{Failure, Request};
@@ -41,7 +41,7 @@ impl RemotePeers {
 }
 
 impl Peers for RemotePeers {
-    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, RepairError> {
         Ok(self.client(peer).peer_info()?)
     }
 
@@ -49,7 +49,7 @@ impl Peers for RemotePeers {
         self.client(peer).committed_members()
     }
 
-    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), RepairError> {
         Ok(self.client(peer).demote(demotion)?)
     }
 
@@ -64,7 +64,7 @@ impl Peers for RemotePeers {
     }
 }
 
-impl From<Failure> for HealError {
+impl From<Failure> for RepairError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Rejected(text) => Self::Rejected(text),

@@ -7,7 +7,7 @@ use little_raft_core::{
     Change, Codec, InstanceId, Member, ReplicaId, Timing, codec_enum, codec_struct,
 };
 use little_raft_engine::identity::token_hash;
-use little_raft_engine::session::Once;
+use little_raft_engine::session::RequestId;
 use little_raft_node::Demotion;
 use thiserror::Error;
 
@@ -22,7 +22,10 @@ pub(crate) enum Request {
     /// Registers a session.
     Register,
     /// Proposes a command, which is deduplicated by its session key.
-    Propose { once: Once, command: EncodedCommand },
+    Propose {
+        request_id: RequestId,
+        command: EncodedCommand,
+    },
     /// Sends a query to the leader's state machine.
     Query(Bytes),
     /// Returns the current membership.
@@ -150,7 +153,7 @@ impl Failure {
 
 codec_enum! {
     Request as "request" {
-        Addresses = 0, Register = 1, Propose { once, command } = 2, Query(query) = 3, Members = 4,
+        Addresses = 0, Register = 1, Propose { request_id, command } = 2, Query(query) = 3, Members = 4,
         Change { changes, version } = 5, Demote(demotion) = 6, PeerInfo = 7,
         Chunk { cluster, id, index_min } = 8, Join(joiner) = 9, Report = 10, Transfer(to) = 11,
         Read(query) = 12, Close(session) = 13,

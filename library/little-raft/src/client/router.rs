@@ -111,7 +111,7 @@ impl Router {
     fn find_replica(&self, time: Duration) -> Result<String, Failure> {
         let (mut errors, mut foreign) = (Vec::new(), 0);
         let known = self.lock().known.clone();
-        let began = Instant::now();
+        let started_at = Instant::now();
         let is_slow = std::mem::take(&mut self.lock().is_slow);
         let timeout = if is_slow {
             time + TRANSIT
@@ -139,7 +139,7 @@ impl Router {
             errors.push(format!("{address}: {error}"));
             self.leave(&address);
         }
-        self.lock().is_slow = !is_slow && began.elapsed() >= PROBE;
+        self.lock().is_slow = !is_slow && started_at.elapsed() >= PROBE;
         let text = errors.join(", ");
         if foreign > 0 && foreign == errors.len() {
             return Err(Failure::Rejected(format!(

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use little_raft_engine::session::{Once, Session};
+use little_raft_engine::session::{RequestId, Session};
 
 /// The number of pending commands at which the client registers a new session. The limit is needed
 /// because the cluster retains only the latest 1,024 responses of each session.
@@ -26,11 +26,11 @@ impl ClientSession {
 
     /// Returns a key for a new command, or `None` if there is no session or the session has too
     /// many pending commands.
-    pub(crate) fn name(&self) -> Option<Once> {
+    pub(crate) fn name(&self) -> Option<RequestId> {
         let mut state = self.lock();
         let session = state.session.as_mut();
         let session = session.filter(|session| session.open_count() < OPEN_MAX);
-        session.map(Session::once)
+        session.map(Session::next_request_id)
     }
 
     pub(crate) fn id(&self) -> Option<u64> {
@@ -51,15 +51,15 @@ impl ClientSession {
     }
 
     /// Records that the outcome of this command is known.
-    pub(crate) fn settle(&self, once: Once) {
+    pub(crate) fn acknowledge(&self, request_id: RequestId) {
         if let Some(session) = &mut self.lock().session {
-            session.settle(once);
+            session.acknowledge(request_id);
         }
     }
 
     /// Drops this command's session, which has expired.
-    pub(crate) fn forget(&self, once: Once) {
+    pub(crate) fn forget(&self, request_id: RequestId) {
         let session = &mut self.lock().session;
-        session.take_if(|session| session.id() == once.session);
+        session.take_if(|session| session.id() == request_id.session);
     }
 }

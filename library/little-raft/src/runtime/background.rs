@@ -126,7 +126,7 @@ impl State {
                 let probe = |to: &_| peers.probe(to, little_raft_node::SLOW_PROBE);
                 let finding = bootstrap.check_cluster(&writer, &status.get(), probe);
                 finding.into_iter().for_each(|input| runtime.push(input));
-                status.get().last > 0
+                status.get().last_index > 0
             }
             (Job::RecordMembers | Job::CheckCluster, None) => true,
             (Job::Scrub, _) => scan(runtime, &mut lock(&self.scrubber)),
@@ -140,7 +140,7 @@ impl State {
 
 /// Scans the stored data, and returns whether it is intact.
 fn scan<M: RawStateMachine>(runtime: &Runtime<M>, scrubber: &mut Scrubber) -> bool {
-    let log_dir = runtime.settings.healing.iter().map(|it| &it.log_dir);
+    let log_dir = runtime.settings.repairer.iter().map(|it| &it.log_dir);
     let dirs = log_dir.flat_map(|dir| [dir.clone(), dir.join("snapshots")]);
     for file in dirs.flat_map(fs::read_dir).flatten().flatten() {
         drop_from_page_cache(&file.path());

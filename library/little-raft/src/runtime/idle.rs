@@ -10,8 +10,8 @@ use super::queue::Limits;
 
 /// Further invitations are dropped, which is harmless because pings are repeated.
 pub(super) const INVITATIONS: Limits = Limits {
-    count_max: 16,
-    bytes_max: usize::MAX,
+    max_count: 16,
+    max_bytes: usize::MAX,
 };
 
 /// An event that may give an idle replica a cluster.

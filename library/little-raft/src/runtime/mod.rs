@@ -48,7 +48,7 @@ use little_raft_engine::{
 };
 use little_raft_node::pool::Pool;
 use little_raft_node::{
-    Bootstrap, Healing, MemberFileWriter, NodeInput, SharedStatus, SkipMarkers, clock,
+    Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus, SkipMarkers, clock,
 };
 
 pub(crate) use self::background::Background;
@@ -69,7 +69,7 @@ use crate::transport::Cluster;
 /// The settings of a runtime, and the state that it shares with the startup code.
 pub(crate) struct RuntimeSettings {
     /// The settings for repairs. Without them, corruption stops the replica.
-    pub(crate) healing: Option<Healing>,
+    pub(crate) repairer: Option<Repairer>,
     /// The default timeout of requests.
     pub(crate) timeout: std::time::Duration,
     /// The size of outgoing snapshot chunks.
@@ -93,8 +93,8 @@ type SharedCluster = Arc<dyn Cluster>;
 /// The limits on the items that callers and peers can add to each queue, such as the inputs in the
 /// inbox and the stale reads in the apply thread's queue.
 const EXTERNAL_LIMITS: Limits = Limits {
-    count_max: 1 << 16,
-    bytes_max: 64 << 20,
+    max_count: 1 << 16,
+    max_bytes: 64 << 20,
 };
 
 /// The state that is shared between a replica's threads and its handles.
@@ -212,8 +212,8 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Returns the user-defined version of the state machine.
     pub(crate) fn version(&self) -> String {
-        let healing = self.settings.healing.as_ref();
-        healing.map_or_else(String::new, |it| it.version.clone())
+        let repairer = self.settings.repairer.as_ref();
+        repairer.map_or_else(String::new, |it| it.version.clone())
     }
 
     /// Installs the handler for client requests.
@@ -260,14 +260,14 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn applied_entries<T: Send + 'static>(
         &self,
         first: u64,
-        bytes_max: usize,
+        max_bytes: usize,
         select: fn(&Applier<M>, Vec<Entry>) -> T,
     ) -> Pending<T, ReadError> {
         let status = self.status.clone();
         self.export(move |applier| {
             // Beyond the durable index, the storage may still hold entries that have been replaced.
             let durable = status.get().durable;
-            let entries = applier.applied_entries(first, durable, bytes_max);
+            let entries = applier.applied_entries(first, durable, max_bytes);
             match entries {
                 Ok(entries) => Ok(select(applier, entries)),
                 Err(StorageError::Compacted(_)) => Err(ReadError::Compacted { index: first }),

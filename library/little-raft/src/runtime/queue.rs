@@ -10,8 +10,8 @@ const RETAINED_CAPACITY_MAX: usize = 1024;
 /// The limits on external items, beyond which they are rejected.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    pub(super) count_max: usize,
-    pub(super) bytes_max: usize,
+    pub(super) max_count: usize,
+    pub(super) max_bytes: usize,
 }
 
 /// An item that was rejected, with the reason.
@@ -59,11 +59,11 @@ impl<T> Queue<T> {
             return Err(Rejected::Closed(item));
         }
         let Limits {
-            count_max,
-            bytes_max,
+            max_count,
+            max_bytes,
         } = self.limits;
         // The first external item is always accepted, regardless of its size.
-        if state.count >= count_max || (state.count > 0 && state.bytes + bytes > bytes_max) {
+        if state.count >= max_count || (state.count > 0 && state.bytes + bytes > max_bytes) {
             return Err(Rejected::Full(item));
         }
         state.count += 1;
@@ -169,8 +169,8 @@ mod tests {
 
     fn queue() -> Queue<u8> {
         Queue::new(Limits {
-            count_max: 2,
-            bytes_max: 10,
+            max_count: 2,
+            max_bytes: 10,
         })
     }
 

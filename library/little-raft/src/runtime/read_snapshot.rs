@@ -81,17 +81,17 @@ impl<M: RawStateMachine> Runtime<M> {
         Some(*chunk)
     }
 
-    /// Starts a thread that reports each requested chunk, until none is requested for `idle_max`.
+    /// Starts a thread that reports each requested chunk, until none is requested for `max_idle`.
     fn spawn_reader(
         self: &Arc<Self>,
         to: ReplicaId,
         source: Source<M::Snapshot>,
-        idle_max: Duration,
+        max_idle: Duration,
         report: impl Fn(SnapshotRead) + Send + 'static,
     ) -> Option<ChunkReader> {
         let (label, (offsets, wanted)) = (source.label().clone(), channel());
         let started = self.spawn("raft-read-snapshot", move |runtime| {
-            let wanted = || wanted.recv_timeout(idle_max).ok();
+            let wanted = || wanted.recv_timeout(max_idle).ok();
             if let Err(error) = runtime.read_chunks(source, wanted, &report) {
                 runtime.warn(format!("cannot read a snapshot for replica {to}: {error}"));
                 report(SnapshotRead::Failed);

@@ -69,7 +69,7 @@ pub(super) fn write_log<M: RawStateMachine>(
         }
         if outcome.flushed.is_some() {
             runtime.status.flushed(time);
-            runtime.status.emit(&Event::Flushed(time));
+            runtime.status.emit(&Event::Synced(time));
         }
         is_full = outcome.retry;
         outcome.for_each_input(|input| match input {

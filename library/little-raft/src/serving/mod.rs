@@ -65,19 +65,22 @@ fn serve<M: RawStateMachine>(
             let registered = registered.wait().map_err(Failure::from);
             registered.map(|session| session.id().to_bytes())
         }
-        Request::Propose { once, mut command } => {
+        Request::Propose {
+            request_id,
+            mut command,
+        } => {
             let decode = || (M::COMMAND_ENCODING.decode)(&command.bytes);
             let min_version = || decode().map(|decoded| M::min_version(&decoded));
             let Ok(Ok(min_version)) = read_only("decode", min_version) else {
                 let text = "the replica cannot decode the command; check the binaries' versions";
                 return Some(Err(Failure::Rejected(text.into())));
             };
-            let options = ProposeOptions::new().once(once).within(time);
+            let options = ProposeOptions::new().request_id(request_id).timeout(time);
             let replica = replica()?;
             command.min_version = command.min_version.max(min_version);
             let (answer, proposed) = Responder::new();
             replica.submit_encoded(command, options, Waiter::Response(answer), None);
-            let bytes_max = replica.command_bytes_max();
+            let max_bytes = replica.max_command_bytes();
             drop(replica);
             proposed.wait().map_err(Failure::from).and_then(|response| {
                 let codec = M::RESPONSE_ENCODING
@@ -86,7 +89,7 @@ fn serve<M: RawStateMachine>(
                 let response = encoded.unwrap_or_else(Err).map_err(|error| {
                     Failure::NoReply(format!("cannot encode the response: {error}"))
                 })?;
-                if response.len() > bytes_max {
+                if response.len() > max_bytes {
                     Err(Failure::NoReply("the response is too large to send".into()))
                 } else {
                     Ok(response)
@@ -106,14 +109,14 @@ fn serve<M: RawStateMachine>(
                 let text = "the replica does not serve queries; start it with `serve_queries`";
                 return Some(Err(Failure::Rejected(text.into())));
             };
-            let bytes_max = replica.command_bytes_max();
+            let max_bytes = replica.max_command_bytes();
             let answer = replica.read(move |machine| handler(machine, &query));
             drop(replica);
             match answer
                 .wait_timeout(time)
                 .unwrap_or(Err(ReadError::NoLeader))
             {
-                Ok(Ok(answer)) if answer.len() <= bytes_max => Ok(answer),
+                Ok(Ok(answer)) if answer.len() <= max_bytes => Ok(answer),
                 Ok(Ok(_)) => Err(Failure::Rejected("the answer is too large to send".into())),
                 Ok(Err(error)) => Err(Failure::Rejected(format!(
                     "invalid query or answer: {error}"
@@ -127,9 +130,9 @@ fn serve<M: RawStateMachine>(
         }
         Request::Members => members(replica, time)?.map(|members| members.to_bytes()),
         Request::Change { changes, version } => {
-            let mut change = MemberChange::new().expecting(version).within(time);
+            let mut change = MemberChange::new().if_version(version).timeout(time);
             change.changes = changes;
-            let changed = replica()?.change_members(change.once_committed());
+            let changed = replica()?.change_members(change.no_wait_for_promotion());
             let changed = changed.wait().map_err(Failure::from);
             changed.map(|_| Bytes::new())
         }
@@ -150,9 +153,11 @@ fn serve<M: RawStateMachine>(
                 let text = format!("the cluster has no replica {}", demotion.id);
                 return Some(Err(Failure::Rejected(text)));
             }
-            let mut change = MemberChange::new().expecting(members.version).within(time);
+            let mut change = MemberChange::new()
+                .if_version(members.version)
+                .timeout(time);
             change.changes = vec![Change::Readmit(demotion.id, demotion.last)];
-            let changed = replica()?.change_members(change.once_committed());
+            let changed = replica()?.change_members(change.no_wait_for_promotion());
             // A retry may succeed, and re-admission is idempotent.
             let changed = changed.wait().map(|_| Bytes::new());
             changed.map_err(|error| Failure::Transient(error.to_string()))
@@ -214,7 +219,7 @@ fn peer_info<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
 fn report<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
     let status = replica.status();
     let membership = status.membership();
-    let repair = status.repair.filter(|repair| repair.ended.is_none());
+    let repair = status.repair.filter(|repair| repair.finished_at.is_none());
     let repair = repair.map(|repair| format!("repairing: {}", repair.cause));
     let snapshots = status
         .snapshot_error
@@ -265,7 +270,7 @@ fn members<M: RawStateMachine>(
     }
     let known = replica()?.status();
     let committed = replica()?.status_when(move |now| {
-        now.committed >= known.last.min(now.last) || now.term != known.term
+        now.committed >= known.last_index.min(now.last_index) || now.term != known.term
     });
     let now = committed.wait_timeout(time).ok().and_then(Result::ok);
     let is_known =
@@ -284,10 +289,12 @@ impl From<ProposeError> for Failure {
         match error {
             ProposeError::SessionExpired { .. } => Self::SessionExpired,
             ProposeError::Unknown(_) => Self::Unknown(text),
-            ProposeError::Settled { .. } => Self::NoReply("its response was discarded".into()),
+            ProposeError::ResponseDiscarded { .. } => {
+                Self::NoReply("its response was discarded".into())
+            }
             // A retry would fail in the same way.
             ProposeError::TooLarge { .. }
-            | ProposeError::NumberTaken { .. }
+            | ProposeError::SequenceReused { .. }
             | ProposeError::InvalidCommand(_)
             | ProposeError::UpgradeRequired { .. }
             | ProposeError::Skipped
@@ -300,7 +307,7 @@ impl From<ProposeError> for Failure {
 impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::TooLong { .. } | ReadError::Panicked => Self::Rejected(error.to_string()),
+            ReadError::TooLarge { .. } | ReadError::Panicked => Self::Rejected(error.to_string()),
             _ => Self::Transient(error.to_string()),
         }
     }
@@ -318,7 +325,7 @@ impl From<TransferError> for Failure {
 
 impl From<MembersError> for Failure {
     fn from(error: MembersError) -> Self {
-        use MembersError::{BadAddress, Empty, NotCaughtUp, Rejected, Undone, Unknown, ZeroId};
+        use MembersError::{BadAddress, Empty, NotCaughtUp, Rejected, Superseded, Unknown, ZeroId};
         let text = error.to_string();
         match error {
             Rejected(ChangeError::Lagging(..)) => Self::Lagging(text),
@@ -326,7 +333,7 @@ impl From<MembersError> for Failure {
             Empty | ZeroId | BadAddress { .. } | MembersError::TooLarge { .. } | Rejected(_) => {
                 Self::Rejected(text)
             }
-            NotCaughtUp { .. } | Undone { .. } | Unknown => Self::Unknown(text),
+            NotCaughtUp { .. } | Superseded { .. } | Unknown => Self::Unknown(text),
             _ => Self::Transient(text),
         }
     }

@@ -46,7 +46,9 @@ pub(super) fn check<C: Cluster>(
 
     let mut joiner = builder(3).join([addresses[0]]).address(addresses[2]);
     if !has_requests {
-        let change = MemberChange::new().add(3, addresses[2]).once_committed();
+        let change = MemberChange::new()
+            .add(3, addresses[2])
+            .no_wait_for_promotion();
         retry(JOINS, || first.change_members(change.clone()).wait())?;
         let cluster_id = Some(first.status().cluster_id);
         joiner = joiner.bootstrap(|it| (it.wait_to_be_added, it.cluster_id) = (true, cluster_id));

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Position};
+use little_raft_core::{Codec, LogId};
 use little_raft_engine::Context;
 use little_raft_engine::raw::{DurableStateMachine, Kind, LibraryState, RawStateMachine, Snapshot};
 
@@ -116,10 +116,20 @@ where
         machine
             .sync()
             .map_err(|error| step.failed(DURABLE, error))?;
-        step.compare(DURABLE, "commits", &step.committed(), &machine.durable())?;
+        step.compare(
+            DURABLE,
+            "commits",
+            &step.committed(),
+            &machine.last_persisted(),
+        )?;
         drop(machine);
         machine = open(&dir).map_err(|error| step.failed(DURABLE, error))?;
-        step.compare(DURABLE, "commits", &step.committed(), &machine.durable())?;
+        step.compare(
+            DURABLE,
+            "commits",
+            &step.committed(),
+            &machine.last_persisted(),
+        )?;
         step.compare_states(DURABLE, &other, &machine)?;
     }
     Ok(())
@@ -163,17 +173,20 @@ impl Step {
         let response = command.and_then(|command| machine.apply(command, &self.context));
         let response = response.map_err(|error| self.failed(requirement, error))?;
         self.commit(machine, requirement)?;
-        if machine.wake_at().is_some_and(|at| at <= self.context.time) {
-            machine.wake(&self.context);
+        if machine
+            .next_deadline()
+            .is_some_and(|at| at <= self.context.time)
+        {
+            machine.on_timer(&self.context);
             self.commit(machine, requirement)?;
         }
         Ok(response)
     }
 
     /// Returns the arguments of the commit that follows this command.
-    fn committed(&self) -> (Position, LibraryState) {
+    fn committed(&self) -> (LogId, LibraryState) {
         let index = self.context.index;
-        (Position::new(index, 1), LibraryState(index.to_bytes()))
+        (LogId::new(index, 1), LibraryState(index.to_bytes()))
     }
 
     fn commit<M: RawStateMachine>(
@@ -224,7 +237,12 @@ impl Step {
     {
         self.compare(requirement, "states", one, other)?;
         self.compare(requirement, "digests", &one.digest(), &other.digest())?;
-        self.compare(requirement, "timers", &one.wake_at(), &other.wake_at())
+        self.compare(
+            requirement,
+            "timers",
+            &one.next_deadline(),
+            &other.next_deadline(),
+        )
     }
 }
 
@@ -247,7 +265,7 @@ pub(super) fn restore<M: RawStateMachine>(
         .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
     let read = machine.restore(&mut &bytes[..]);
     read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
-    let committed = M::Kind::commit(&mut machine, Position::default(), &LibraryState::default());
+    let committed = M::Kind::commit(&mut machine, LogId::default(), &LibraryState::default());
     committed.map_err(|error| violation(requirement, format!("committing failed: {error}")))?;
     Ok(machine)
 }

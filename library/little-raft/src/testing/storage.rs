@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, SnapshotMeta, Vote, Write,
+    Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Vote, Write,
 };
-
-use super::{Violation, ensure, violation};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
+
+use super::{Violation, ensure, violation};
 
 const OPENS: &str = "a storage opens empty the first time, and with its data afterward";
 const BELONGS: &str = "a storage keeps its identity, and rejects other replicas and clusters";
@@ -78,7 +78,7 @@ fn bootstrap() -> Identity {
 fn entry(index: u64, term: u64) -> Entry {
     let payload = Bytes::from(format!("command {index} of term {term}"));
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: index,
         kind: EntryKind::Command,
         time: index,
@@ -89,9 +89,9 @@ fn entry(index: u64, term: u64) -> Entry {
 
 fn base(index: u64, term: u64) -> SnapshotMeta {
     SnapshotMeta {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         membership: Membership::initial([Member::voter(1, "here")]),
-        terms: vec![Position::new(index, term)],
+        terms: vec![LogId::new(index, term)],
     }
 }
 
@@ -200,14 +200,14 @@ impl StorageCheck<'_> {
         let (storage, opened) = self.start()?;
         let begins = opened.restored.base.position;
         let found = || format!("after a restart, the base is {begins}");
-        ensure(begins == Position::new(9, 4), DURABLE, found)?;
+        ensure(begins == LogId::new(9, 4), DURABLE, found)?;
         expect(&*storage, 10, &[4], DURABLE)
     }
 
     fn keeps_snapshots(&mut self) -> Result<(), Violation> {
         let (storage, _) = self.start()?;
         let files = storage.snapshots();
-        let open = |index| files.open(Position::new(index, 1));
+        let open = |index| files.open(LogId::new(index, 1));
         save(&files, 11, false)?;
         let found = || "an unfinished snapshot can be opened".into();
         ensure(open(11).is_err(), WHOLE, found)?;
@@ -237,7 +237,7 @@ impl StorageCheck<'_> {
         };
         let is_right = [&[14][..], &[13, 14]].contains(&&kept(&opened)[..]);
         ensure(is_right, KEEPS, found)?;
-        let removed = storage.snapshots().remove_to(13);
+        let removed = storage.snapshots().remove_up_to(13);
         removed.map_err(|error| violation(KEEPS, error))?;
         drop(storage);
         let (_, opened) = self.start()?;

@@ -114,12 +114,12 @@ where
     let mut step = last_step.ok_or_else(|| violation(COMPARABLE, "nothing was compared"))?;
     let [mut new_machine, _] = new_machines;
     for _ in 0..TIMERS_MAX {
-        let Some(time) = old_machine.wake_at() else {
+        let Some(time) = old_machine.next_deadline() else {
             break;
         };
         let context = step.advance_to(time);
-        old_machine.wake(context);
-        new_machine.wake(context);
+        old_machine.on_timer(context);
+        new_machine.on_timer(context);
         compare_states(&step, (&old_machine, old()), (&new_machine, new()))?;
     }
     Ok(())
@@ -170,5 +170,10 @@ where
     if let Some((old, new)) = old.digest().zip(new.digest()) {
         step.compare(SAME_EFFECT, "digests", &old, &new)?;
     }
-    step.compare(SAME_EFFECT, "timers", &old.wake_at(), &new.wake_at())
+    step.compare(
+        SAME_EFFECT,
+        "timers",
+        &old.next_deadline(),
+        &new.next_deadline(),
+    )
 }

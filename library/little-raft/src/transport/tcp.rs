@@ -91,7 +91,7 @@ impl Handler for Incoming {
         tracing::warn!(%rejection, "connection rejected");
         let is_by_peer = matches!(
             rejection.reason,
-            Reason::ByPeer(_) | Reason::OtherVersion { .. }
+            Reason::ByPeer(_) | Reason::VersionMismatch { .. }
         );
         if rejection.side == Side::Dialing && is_by_peer {
             self.0.rejected(&rejection.address, rejection.reason);

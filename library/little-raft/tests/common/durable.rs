@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use little_raft::Context;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
 
 /// The durable state, which consists of a count, the last applied position and the library's state.
 #[derive(Clone, Default)]
-pub struct Disk(Arc<Mutex<(u64, Position, LibraryState)>>);
+pub struct Disk(Arc<Mutex<(u64, LogId, LibraryState)>>);
 
 impl Disk {
-    pub fn at(&self) -> (u64, Position, LibraryState) {
+    pub fn at(&self) -> (u64, LogId, LibraryState) {
         self.0.lock().expect("lock should not be poisoned").clone()
     }
 }
@@ -70,13 +70,13 @@ impl RawStateMachine for Counter {
 }
 
 impl DurableStateMachine for Counter {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         *self.disk.0.lock().expect("lock should not be poisoned") =
             (self.count, upto, library.clone());
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         let (_, position, library) = self.disk.at();
         (position, library)
     }

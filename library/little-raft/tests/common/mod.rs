@@ -6,7 +6,6 @@ pub mod durable;
 pub mod proxy;
 pub mod straggler;
 
-use std::fs;
 use std::io::{self, Read, Write as _};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -14,8 +13,8 @@ use std::str::{self, FromStr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::config::Timing;
@@ -106,7 +105,7 @@ impl RawStateMachine for Journal {
         Ok(())
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         let LeaderQuery { from, term, .. } = query;
         let text = String::from_utf8_lossy(&query.query);
         format!("{from} asks {text} in term {term}").into()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use little_raft::cluster::{MemberChange, Witness};
 use little_raft::config::Tls;
-use little_raft::request::{Once, ProposeOptions};
+use little_raft::request::{ProposeOptions, RequestId};
 use little_raft::{Builder, Client, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
@@ -64,7 +64,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         let changed = outcome(client.change_members(change));
         changed.expect_err("the attempt should fail").to_string()
     };
-    let unknown_session = Once {
+    let unknown_session = RequestId {
         session: 999,
         number: 1,
         settled: 1,
@@ -150,7 +150,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         (
             "use an unknown session",
             &|| {
-                let options = ProposeOptions::new().once(unknown_session);
+                let options = ProposeOptions::new().request_id(unknown_session);
                 let proposed = outcome(cluster[0].propose_with("x".into(), options));
                 proposed.expect_err("the attempt should fail").to_string()
             },

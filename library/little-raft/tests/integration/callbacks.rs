@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ClientError, ProposeError, ReadError, StopReason};
-use little_raft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, Position, Snapshot};
+use little_raft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
 use little_raft::request::ProposeOptions;
 use little_raft::storage::{Entry, EntryKind, SnapshotMeta};
 use little_raft::{Builder, Client, Context, Replica, StateMachine};
@@ -48,18 +48,18 @@ impl StateMachine for App {
         *total
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         self.timer.map(|(at, _)| at)
     }
 
-    fn wake(&mut self, _: &Context) {
+    fn on_timer(&mut self, _: &Context) {
         assert!(
             matches!(self.timer.take(), Some((_, false))),
             "injected panic"
         );
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         query.query.slice(..1)
     }
 
@@ -161,11 +161,15 @@ fn failing_snapshots_appear_in_the_status() {
 fn retry_with_another_encoding_is_reported_as_applied() {
     let dir = Dir::new("retry-encoding");
     let replica = start(&dir);
-    let options = ProposeOptions::new().once(outcome(replica.register_session()).unwrap().once());
+    let options = ProposeOptions::new().request_id(
+        outcome(replica.register_session())
+            .unwrap()
+            .next_request_id(),
+    );
     let command = || Command::AddAll((0..100).map(|key| (key, 1)).collect());
     outcome(replica.propose_with(command(), options)).unwrap();
     let error = outcome(replica.propose_with(command(), options)).unwrap_err();
-    assert_eq!(error, ProposeError::NumberTaken { number: 1 });
+    assert_eq!(error, ProposeError::SequenceReused { number: 1 });
     assert!(error.to_string().contains("already applied"), "{error}");
 }
 
@@ -202,22 +206,22 @@ impl raw::RawStateMachine for Store {
         Some(self.committed)
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
+    fn next_deadline(&self) -> Option<SystemTime> {
         (self.committed > 0).then_some(SystemTime::UNIX_EPOCH)
     }
 
-    fn wake(&mut self, _: &Context) {
+    fn on_timer(&mut self, _: &Context) {
         self.has_woken = true;
     }
 }
 
 impl raw::DurableStateMachine for Store {
-    fn commit(&mut self, _: Position, _: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, _: LogId, _: &LibraryState) -> io::Result<()> {
         self.committed = self.written;
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         Default::default()
     }
 }
@@ -240,7 +244,7 @@ fn digests_and_timers_see_committed_state() {
         // In a digest entry, this payload requests the digest.
         let payload = Bytes::from_static(&[0]);
         let entry = Entry {
-            position: Position::new(index, 1),
+            position: LogId::new(index, 1),
             proposal: 0,
             kind,
             time: 0,

@@ -174,7 +174,7 @@ fn client_changes_members_across_failover() {
         .start(Journal::default)
         .and_then(await_start)
         .expect("replica should start");
-    let change = MemberChange::new().replace(lost, 4, &new).within(TIMEOUT);
+    let change = MemberChange::new().replace(lost, 4, &new).timeout(TIMEOUT);
     let changed = client.change_members(change);
     let leader = cluster.leader();
     cluster.stop(leader);
@@ -190,7 +190,7 @@ fn client_changes_members_across_failover() {
         text.contains(&format!("replica {lost} is not a member")),
         "{text}"
     );
-    let outdated = MemberChange::new().remove(4).expecting(1);
+    let outdated = MemberChange::new().remove(4).if_version(1);
     let text = outcome(client.change_members(outdated))
         .expect_err("an outdated version should be rejected")
         .to_string();
@@ -304,8 +304,14 @@ fn dropped_client_closes_its_session() {
     let replica = cluster.running().next().unwrap();
     let client = Client::<Journal>::new([cluster.address(1)]);
     outcome(client.propose("a".into())).unwrap();
-    let options =
-        ProposeOptions::new().once(replica.subscribe(1).blocking_recv().unwrap().once.unwrap());
+    let options = ProposeOptions::new().request_id(
+        replica
+            .subscribe(1)
+            .blocking_recv()
+            .unwrap()
+            .request_id
+            .unwrap(),
+    );
     let retry = || outcome(replica.propose_with("a".into(), options));
     assert_eq!(retry().map(|it| it.response), Ok(1));
     drop(client);

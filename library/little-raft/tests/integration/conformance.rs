@@ -259,10 +259,10 @@ fn changed_timer_after_last_command_is_detected() {
         fn apply(&mut self, (): (), context: &Context) {
             self.0 = Some(context.time + Duration::from_secs(60));
         }
-        fn wake_at(&self) -> Option<SystemTime> {
+        fn next_deadline(&self) -> Option<SystemTime> {
             self.0
         }
-        fn wake(&mut self, _: &Context) {
+        fn on_timer(&mut self, _: &Context) {
             *self = Self(None, self.1 + STEP);
         }
     }

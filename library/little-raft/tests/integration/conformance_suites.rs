@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use little_raft::cluster::{Class, Inbox, MemoryCluster, Message, TcpCluster};
+use little_raft::cluster::{Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
 use little_raft::error::StorageError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::storage::{
@@ -149,7 +149,8 @@ fn transport_that_alters_messages_is_detected() {
 #[test]
 fn transport_that_drops_snapshots_is_detected() {
     let hub = MemoryCluster::new();
-    let filter = |message: Box<Message>| (message.class() != Class::Snapshot).then_some(message);
+    let filter =
+        |message: Box<Message>| (message.class() != MessageClass::Snapshot).then_some(message);
     let checked = testing::cluster(["one", "two", "three"], |id| {
         FaultyLink(hub.link(id), filter)
     });

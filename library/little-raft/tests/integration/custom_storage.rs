@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::common::{Journal, Watchdog, outcome, stop, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{StartError, StorageError};
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
 };
+
+use crate::common::{Journal, Watchdog, outcome, stop, timing};
 
 /// A storage that passes its restored state through `change`.
 struct Changed {
@@ -75,14 +76,14 @@ fn inconsistent_storage_is_rejected_with_field_name() {
             opened.identity.incarnation = 0
         }),
         ("restored.base.membership", |opened| {
-            opened.restored.base.position = Position::new(2, 1);
+            opened.restored.base.position = LogId::new(2, 1);
         }),
         ("restored.terms", |opened| {
             opened.restored.last = 5;
             opened.restored.tail.clear();
         }),
         ("restored.terms", |opened| {
-            opened.restored.terms = vec![Position::new(3, 1)];
+            opened.restored.terms = vec![LogId::new(3, 1)];
         }),
         ("restored.tail", |opened| _ = opened.restored.tail.remove(2)),
         ("restored.tail", |opened| opened.restored.last = 4),
@@ -98,7 +99,7 @@ fn inconsistent_storage_is_rejected_with_field_name() {
     ];
     for (wrong, change) in cases {
         match start(&storage, change) {
-            Err(StartError::Contradiction { part, .. }) => assert_eq!(part, wrong),
+            Err(StartError::InconsistentStorage { part, .. }) => assert_eq!(part, wrong),
             other => panic!("{wrong}: {other:?}"),
         }
     }

@@ -67,7 +67,7 @@ impl TestCluster {
         let replicas = (1..=count).zip(&states).map(|(id, state)| {
             let transfers = transfers.clone();
             let hear = move |event: &Event| {
-                if let Event::Raft(RaftEvent::Campaigns(Campaign::Transfer(_))) = event {
+                if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Transfer(_))) = event {
                     transfers.fetch_add(1, Ordering::SeqCst);
                 }
             };

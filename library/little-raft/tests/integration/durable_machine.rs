@@ -8,7 +8,7 @@ use std::sync::Arc;
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemoryCluster, ReplicaId};
 use little_raft::error::{StartError, StorageError};
-use little_raft::raw::{Position, Stager};
+use little_raft::raw::{LogId, Stager};
 use little_raft::status::State;
 use little_raft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use little_raft_core::{Config, Member, Membership, Now};
@@ -164,7 +164,7 @@ fn durable_state_machine_respects_retained_bytes() {
         assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
     }
     let log = storage.reader();
-    let last = replica.status().last;
+    let last = replica.status().last_index;
     until("the log is compacted", || {
         log.entries(last - 32, last, 1).is_err().then_some(())
     });
@@ -207,7 +207,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
 struct UnusedStager;
 
 impl Stager for UnusedStager {
-    fn stage(&self, _: Position, _: &mut dyn Read) -> io::Result<Vec<u8>> {
+    fn stage(&self, _: LogId, _: &mut dyn Read) -> io::Result<Vec<u8>> {
         unreachable!("the test stores the snapshot itself")
     }
 }
@@ -238,7 +238,7 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
     };
     let (_, mut workers) = start().expect("starts");
     let base = SnapshotMeta {
-        position: Position::new(5, 1),
+        position: LogId::new(5, 1),
         membership: Membership {
             members: vec![member],
             ..Membership::default()

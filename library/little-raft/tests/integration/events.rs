@@ -69,7 +69,7 @@ fn writes_report_latency_of_each_stage() {
         "the wait for the leader",
         |event| matches!(event, Event::Stage(Stage::Queued, time) if *time > Duration::ZERO),
     );
-    for stage in [Stage::Flushed, Stage::Committed, Stage::Applied] {
+    for stage in [Stage::Synced, Stage::Committed, Stage::Applied] {
         events.await_any(
             "a stage",
             |_, event| matches!(event, Event::Stage(passed, _) if *passed == stage),
@@ -77,7 +77,7 @@ fn writes_report_latency_of_each_stage() {
     }
     events.await_any(
         "an fsync",
-        |_, event| matches!(event, Event::Flushed(time) if *time > Duration::ZERO),
+        |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),
     );
     events.await_any("a round trip to a follower", |by, event| {
         matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < crate::common::TIMEOUT)
@@ -240,7 +240,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
     });
 
     stop([leader]);
-    events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Crash(id))) if id.0 == 1));
+    events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) if id.0 == 1));
     until("the error in the status", || {
         learner
             .status()
@@ -278,6 +278,9 @@ fn stopping_leader_notifies_its_followers() {
     outcome(learner.read(|_| ())).unwrap();
     stop([leader]);
     events.await_from(2, "an early election", |event| {
-        matches!(event, Event::Raft(RaftEvent::Campaigns(Campaign::Crash(_))))
+        matches!(
+            event,
+            Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(_)))
+        )
     });
 }

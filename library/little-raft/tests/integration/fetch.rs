@@ -8,12 +8,12 @@ use little_raft::error::StartError;
 use little_raft::storage::{MemoryStorage, Storage};
 use little_raft::testing::remote_peers;
 use little_raft_core::{
-    Codec, Entry, EntryKind, HardState, Identity, InstanceId, Member, Membership, Position,
-    ReplicaId, SnapshotMeta, Write,
+    Codec, Entry, EntryKind, HardState, Identity, InstanceId, LogId, Member, Membership, ReplicaId,
+    SnapshotMeta, Write,
 };
 use little_raft_engine::{FullSnapshot, MissingState};
 use little_raft_node::{
-    Corruption, Demotion, HealError, Healing, MemberFileWriter, PeerReply, Peers, WalStorage,
+    Corruption, Demotion, MemberFileWriter, PeerReply, Peers, RepairError, Repairer, WalStorage,
 };
 use tempfile::TempDir;
 
@@ -53,9 +53,9 @@ fn membership() -> Membership {
 
 fn meta(index: u64) -> SnapshotMeta {
     SnapshotMeta {
-        position: Position::new(index, 1),
+        position: LogId::new(index, 1),
         membership: membership(),
-        terms: vec![Position::new(1, 1)],
+        terms: vec![LogId::new(1, 1)],
     }
 }
 
@@ -104,17 +104,17 @@ impl FakePeers {
 }
 
 impl Peers for FakePeers {
-    fn peer_info(&self, _: &Member) -> Result<PeerReply, HealError> {
+    fn peer_info(&self, _: &Member) -> Result<PeerReply, RepairError> {
         self.peer_info
             .clone()
-            .ok_or(HealError::Waiting("down".into()))
+            .ok_or(RepairError::Waiting("down".into()))
     }
 
     fn members(&self, _: &Member) -> Option<Membership> {
         Some(membership())
     }
 
-    fn demote(&self, _: &Member, _: &Demotion) -> Result<(), HealError> {
+    fn demote(&self, _: &Member, _: &Demotion) -> Result<(), RepairError> {
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl Peers for FakePeers {
 
 /// A stopped member that has a log and a member file, but no state.
 struct Stateless {
-    healing: Healing,
+    repairer: Repairer,
     dir: TempDir,
 }
 
@@ -152,8 +152,8 @@ impl Stateless {
 
     fn with_entries(base: SnapshotMeta, entries: Vec<Entry>) -> Self {
         let dir = TempDir::new().expect("creates");
-        let healing = Healing::new(dir.path().join("data"));
-        let member = Self { healing, dir };
+        let repairer = Repairer::new(dir.path().join("data"));
+        let member = Self { repairer, dir };
         let write = Write {
             number: 1,
             hard_state: HardState {
@@ -176,14 +176,14 @@ impl Stateless {
     }
 
     fn write_member_file(&self, identity: Identity, members: Membership) {
-        let mut writer = MemberFileWriter::new(self.healing.clone(), identity, None);
+        let mut writer = MemberFileWriter::new(self.repairer.clone(), identity, None);
         assert!(writer.update(members, NOW).is_empty());
     }
 
     /// Attempts a fetch, and checks that a snapshot is stored only on success.
-    fn fetch(&self, peers: &FakePeers) -> Result<(), HealError> {
+    fn fetch(&self, peers: &FakePeers) -> Result<(), RepairError> {
         let missing = MissingState::open(Box::new(self.storage()), &identity()).expect("opens");
-        let fetched = self.healing.fetch_state(&missing, "a test", peers, NOW);
+        let fetched = self.repairer.fetch_state(&missing, "a test", peers, NOW);
         let is_stored = missing.snapshots.positions().contains(&peers.meta.position);
         assert_eq!(is_stored, fetched.is_ok(), "{fetched:?}");
         fetched
@@ -193,16 +193,16 @@ impl Stateless {
         &self,
         corruption: fn(String) -> Corruption,
         peers: &FakePeers,
-    ) -> Result<(), HealError> {
-        let old = self.healing.inspect()?;
-        self.healing
+    ) -> Result<(), RepairError> {
+        let old = self.repairer.inspect()?;
+        self.repairer
             .repair(&old, &corruption("a test".into()), peers, NOW)
     }
 }
 
 #[track_caller]
-fn assert_waits(outcome: Result<(), HealError>, text: &str) {
-    let is_expected = matches!(&outcome, Err(HealError::Waiting(why)) if why.contains(text));
+fn assert_waits(outcome: Result<(), RepairError>, text: &str) {
+    let is_expected = matches!(&outcome, Err(RepairError::Waiting(why)) if why.contains(text));
     assert!(is_expected, "{outcome:?}");
 }
 
@@ -210,7 +210,7 @@ fn assert_waits(outcome: Result<(), HealError>, text: &str) {
 fn fetch_stores_the_snapshot_and_records_the_repair() {
     let member = Stateless::new();
     member.fetch(&FakePeers::new()).expect("fetches");
-    let file = member.healing.member_file().expect("reads");
+    let file = member.repairer.member_file().expect("reads");
     assert!(file.is_some_and(|file| file.is_repairing()));
 }
 
@@ -245,7 +245,7 @@ fn witness_is_not_a_source() {
     member.write_member_file(identity(), members);
     assert!(matches!(
         member.fetch(&FakePeers::new()),
-        Err(HealError::Alone)
+        Err(RepairError::Alone)
     ));
 }
 
@@ -260,7 +260,7 @@ fn recovered_directory_does_not_fetch_from_its_former_cluster() {
         membership(),
     );
     let peers = FakePeers::reporting(|peer_info| peer_info.cluster = cluster);
-    assert!(matches!(member.fetch(&peers), Err(HealError::Alone)));
+    assert!(matches!(member.fetch(&peers), Err(RepairError::Alone)));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn snapshot_older_than_the_stored_ones_is_rejected() {
 #[test]
 fn snapshot_of_no_entries_is_rejected() {
     let member = Stateless::with_log(SnapshotMeta::default());
-    let peers = FakePeers::serving(|meta| meta.position = Position::default());
+    let peers = FakePeers::serving(|meta| meta.position = LogId::default());
     assert_waits(member.fetch(&peers), "before this member's log");
 }
 
@@ -321,7 +321,7 @@ fn state_of_a_restored_cluster_can_be_fetched_before_readmission() {
     let (mut base, payload) = (meta(BASE), membership().to_bytes());
     base.membership.instance = None;
     let entry = Entry {
-        position: Position::new(BASE + 1, 1),
+        position: LogId::new(BASE + 1, 1),
         proposal: 0,
         kind: EntryKind::Membership,
         time: 0,
@@ -342,7 +342,7 @@ fn snapshots_are_moved_aside_before_segments() {
     storage.open(&identity()).expect("opens");
     save_snapshot(&storage, &meta(BASE));
     drop(storage);
-    let names = member.healing.inspect().expect("reads").names;
+    let names = member.repairer.inspect().expect("reads").names;
     let snapshots = names
         .iter()
         .position(|name| name == "snapshots")
@@ -363,11 +363,11 @@ fn implausible_snapshot_is_rejected() {
 fn snapshot_that_conflicts_with_the_log_ends_the_repair() {
     let peers = FakePeers::serving(|meta| {
         meta.position.term = 2;
-        meta.terms.push(Position::new(BASE, 2));
+        meta.terms.push(LogId::new(BASE, 2));
     });
     assert!(matches!(
         Stateless::new().fetch(&peers),
-        Err(HealError::LastCopy)
+        Err(RepairError::LastCopy)
     ));
 }
 
@@ -388,21 +388,21 @@ fn divergence_is_remembered_until_the_data_is_moved_aside() {
         ..FakePeers::new()
     };
     assert_waits(member.repair(diverged, &down), "no majority");
-    let checked = member.healing.check_directory();
+    let checked = member.repairer.check_directory();
     assert!(matches!(
         checked,
         Err(StartError::Diverged { index: 7, .. })
     ));
     member.repair(diverged, &FakePeers::new()).expect("repairs");
-    member.healing.check_directory().expect("may start");
+    member.repairer.check_directory().expect("may start");
 }
 
 #[test]
 fn volume_of_another_member_is_not_repaired() {
     let mut member = Stateless::new();
-    member.healing.replica = Some(ReplicaId(2));
+    member.repairer.replica = Some(ReplicaId(2));
     let repaired = member.repair(Corruption::State, &FakePeers::new());
-    assert!(matches!(repaired, Err(HealError::Alone)), "{repaired:?}");
+    assert!(matches!(repaired, Err(RepairError::Alone)), "{repaired:?}");
 }
 
 #[test]
@@ -453,12 +453,12 @@ impl Source {
         });
     }
 
-    fn await_demotion_error(&self, instance: Option<InstanceId>, text: &str) -> HealError {
+    fn await_demotion_error(&self, instance: Option<InstanceId>, text: &str) -> RepairError {
         let demotion = Demotion {
             cluster: self.identity.cluster,
             id: self.member.id,
             instance,
-            last: Position::default(),
+            last: LogId::default(),
         };
         until(text, || {
             let error = remote_peers().demote(&self.member, &demotion).err();
@@ -484,7 +484,7 @@ fn member_of_another_cluster_is_not_served() {
 #[test]
 fn demotion_from_another_instance_is_retried() {
     let error = Source::new().await_demotion_error(instance(1), "another cluster");
-    assert!(matches!(error, HealError::Waiting(_)), "{error}");
+    assert!(matches!(error, RepairError::Waiting(_)), "{error}");
 }
 
 #[test]
@@ -492,7 +492,7 @@ fn demotion_of_a_removed_member_is_rejected_permanently() {
     let mut source = Source::new();
     source.member.id = ReplicaId(9);
     let error = source.await_demotion_error(None, "no replica");
-    assert!(matches!(error, HealError::Rejected(_)), "{error}");
+    assert!(matches!(error, RepairError::Rejected(_)), "{error}");
 }
 
 #[test]

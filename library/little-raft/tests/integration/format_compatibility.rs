@@ -6,18 +6,18 @@
 //! from communicating. Append new kinds of messages to `fixtures/messages.txt`.
 
 use std::collections::HashSet;
-use std::fs;
 use std::io::{self, Read};
 use std::path::Path;
-use std::str;
 use std::time::Duration;
+use std::{fs, str};
 
-use crate::common::{Dir, Watchdog, outcome, response};
 use little_raft::cluster::{Codec, MemoryCluster, Message, ReplicaId, Role};
 use little_raft::error::DecodeError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::request::{Once, ProposeOptions};
+use little_raft::request::{ProposeOptions, RequestId};
 use little_raft::{Context, Replica};
+
+use crate::common::{Dir, Watchdog, outcome, response};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -97,14 +97,14 @@ fn data_directory_fixture_is_readable() {
 
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {
-        let once = Once {
+        let request_id = RequestId {
             session: 18_221_036_056_502_535_011,
             number,
             settled: 1,
         };
         let retried = replica.propose_with(
             format!("command {count}").into(),
-            ProposeOptions::new().once(once),
+            ProposeOptions::new().request_id(request_id),
         );
         assert_eq!(response(retried), Ok(count));
     }

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use little_raft::cluster::{MemberChange, Role};
-use little_raft::config::HealingOptions;
+use little_raft::config::RepairOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::testing::remote_peers;
 use little_raft::{Builder, Replica};
-use little_raft_node::{Corruption, HealError, Healing};
+use little_raft_node::{Corruption, RepairError, Repairer};
 use little_raft_tools::recover::inspect_cluster;
 
 use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
@@ -26,7 +26,7 @@ struct TestCluster {
     members: Vec<(u64, String)>,
     /// The warnings and repair events of all replicas, as text.
     told: Arc<Mutex<Vec<String>>>,
-    adjust: fn(&mut HealingOptions),
+    adjust: fn(&mut RepairOptions),
     dir: Dir,
     _watchdog: Watchdog,
 }
@@ -37,7 +37,7 @@ impl TestCluster {
     }
 
     /// Starts a cluster with two commands, and waits until all member files exist.
-    fn with(name: &str, count: u64, adjust: fn(&mut HealingOptions)) -> Self {
+    fn with(name: &str, count: u64, adjust: fn(&mut RepairOptions)) -> Self {
         let mut cluster = Self {
             replicas: (0..count).map(|_| None).collect(),
             members: members(count),
@@ -57,19 +57,19 @@ impl TestCluster {
         self.dir.0.join(id.to_string())
     }
 
-    fn healing(&self, id: u64) -> Healing {
-        let mut options = HealingOptions::default();
+    fn repairer(&self, id: u64) -> Repairer {
+        let mut options = RepairOptions::default();
         (self.adjust)(&mut options);
-        Healing {
+        Repairer {
             options,
-            ..Healing::new(self.data(id))
+            ..Repairer::new(self.data(id))
         }
     }
 
     fn builder(&self, id: u64) -> Builder<Journal> {
         let told = self.told.clone();
         let hear = move |event: &Event| {
-            if matches!(event, Event::Healing(_) | Event::Warning(_)) {
+            if matches!(event, Event::Repair(_) | Event::Warning(_)) {
                 told.lock()
                     .expect("lock should not be poisoned")
                     .push(event.to_string());
@@ -77,7 +77,7 @@ impl TestCluster {
         };
         let builder = Replica::builder(id)
             .data_dir(self.data(id))
-            .healing(self.adjust);
+            .repair(self.adjust);
         builder.timing(timing()).observer(hear)
     }
 
@@ -152,8 +152,12 @@ impl TestCluster {
                 .all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some());
             let is_alone = status.members.len() == 1;
             let has_mark = is_alone || self.dir.0.join(format!("{id}.member")).exists();
-            (all_vote && has_mark && status.repair.is_none_or(|repair| repair.ended.is_some()))
-                .then_some(())
+            (all_vote
+                && has_mark
+                && status
+                    .repair
+                    .is_none_or(|repair| repair.finished_at.is_some()))
+            .then_some(())
         });
     }
 
@@ -182,16 +186,16 @@ fn flip_a_bit(path: &Path) {
     crate::common::overwrite(path, at as u64, &bytes[at..=at]);
 }
 
-fn attempt_repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
+fn attempt_repair(repairer: &Repairer, corruption: &Corruption) -> Result<(), RepairError> {
     let now = UNIX_EPOCH.elapsed().expect("clock should be set");
-    healing.repair(&healing.inspect()?, corruption, &remote_peers(), now)
+    repairer.repair(&repairer.inspect()?, corruption, &remote_peers(), now)
 }
 
 /// Retries a repair until it succeeds or fails permanently.
-fn repair(healing: &Healing, corruption: &Corruption) -> Result<(), HealError> {
+fn repair(repairer: &Repairer, corruption: &Corruption) -> Result<(), RepairError> {
     until("the end of the repair", || {
-        Some(attempt_repair(healing, corruption))
-            .filter(|outcome| !matches!(outcome, Err(HealError::Waiting(_))))
+        Some(attempt_repair(repairer, corruption))
+            .filter(|outcome| !matches!(outcome, Err(RepairError::Waiting(_))))
     })
 }
 
@@ -235,7 +239,7 @@ fn corrupt_data_is_kept_while_cluster_needs_it() {
     cluster.damage(3);
     cluster.start(3);
     cluster.await_waiting(3, "member 1: it has no leader");
-    assert!(!cluster.data(3).join("damaged").exists());
+    assert!(!cluster.data(3).join("corrupt").exists());
     assert!(cluster.data(3).join("manifest").exists());
     cluster.start(2);
     cluster.await_healthy(3);
@@ -254,9 +258,9 @@ fn repairs_have_a_daily_limit() {
         }
     }
     assert!(is_damage(cluster.try_to_start(3)));
-    let rejected = repair(&cluster.healing(3), &Corruption::Log("a test".into()));
+    let rejected = repair(&cluster.repairer(3), &Corruption::Log("a test".into()));
     assert!(
-        matches!(rejected, Err(HealError::TooOften(1))),
+        matches!(rejected, Err(RepairError::TooOften(1))),
         "{rejected:?}"
     );
 }
@@ -272,8 +276,8 @@ fn copy_of_running_member_is_not_readmitted() {
     .expect("copy should succeed");
     let active = "another process may be running with the same id";
     until("the leader rejects the demotion", || {
-        match attempt_repair(&Healing::new(&copy), &Corruption::Log("a test".into())) {
-            Err(HealError::Waiting(reason)) => reason.contains(active).then_some(()),
+        match attempt_repair(&Repairer::new(&copy), &Corruption::Log("a test".into())) {
+            Err(RepairError::Waiting(reason)) => reason.contains(active).then_some(()),
             other => panic!("{other:?}"),
         }
     });
@@ -308,7 +312,7 @@ fn assert_repaired_in_place(cluster: &mut TestCluster, id: u64, count: usize) {
 
 #[test]
 fn corrupt_log_is_repaired_in_place_while_a_member_is_down() {
-    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
+    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-rot", 3, often);
     cluster.stop(2);
     cluster.propose(3, "the third");
@@ -325,7 +329,7 @@ fn corrupt_log_is_repaired_in_place_while_a_member_is_down() {
 
 #[test]
 fn corrupt_segment_header_of_a_sole_member_is_repaired_in_place() {
-    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
+    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-header", 1, often);
     let path = cluster.data(1).join(FIRST_SEGMENT);
     crate::common::overwrite(&path, 0, b"X");
@@ -337,15 +341,15 @@ fn diverged_state_is_discarded_only_for_same_version() {
     let mut cluster = TestCluster::new("heal-differs");
     cluster.stop(3);
     let differs = Corruption::Diverged(7);
-    let mut healing = cluster.healing(3);
-    healing.version = "2".into();
-    let rejected = repair(&healing, &differs);
+    let mut repairer = cluster.repairer(3);
+    repairer.version = "2".into();
+    let rejected = repair(&repairer, &differs);
     assert!(
-        matches!(rejected, Err(HealError::OtherVersion(_))),
+        matches!(rejected, Err(RepairError::VersionMismatch(_))),
         "{rejected:?}"
     );
-    healing.version = Journal::VERSION.to_string();
-    repair(&healing, &differs).expect("repair should succeed");
+    repairer.version = Journal::VERSION.to_string();
+    repair(&repairer, &differs).expect("repair should succeed");
     cluster.start(3);
     cluster.await_healthy(3);
     let repair = cluster
@@ -443,9 +447,9 @@ fn last_copy_is_not_discarded_for_second_cluster() {
     }
     until(
         "the second cluster to be recognized",
-        || match attempt_repair(&cluster.healing(3), &Corruption::Log("a test".into())) {
-            Err(HealError::Waiting(reason)) => reason.contains("another cluster").then_some(()),
-            Err(HealError::Rejected(_)) => Some(()),
+        || match attempt_repair(&cluster.repairer(3), &Corruption::Log("a test".into())) {
+            Err(RepairError::Waiting(reason)) => reason.contains("another cluster").then_some(()),
+            Err(RepairError::Rejected(_)) => Some(()),
             other => panic!("{other:?}"),
         },
     );
@@ -520,11 +524,11 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
     snapshots.iter().for_each(|path| flip_a_bit(path));
     cluster.start(1);
 
-    let mut healing = cluster.healing(3);
-    healing.state.push(state.clone());
-    let rejected = attempt_repair(&healing, &Corruption::State("a test".into()));
+    let mut repairer = cluster.repairer(3);
+    repairer.state.push(state.clone());
+    let rejected = attempt_repair(&repairer, &Corruption::State("a test".into()));
     assert!(
-        matches!(rejected, Err(HealError::Waiting(_))),
+        matches!(rejected, Err(RepairError::Waiting(_))),
         "{rejected:?}"
     );
     assert!(state.exists());
@@ -538,7 +542,7 @@ fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
 
 #[test]
 fn corrupt_snapshots_are_repaired_in_place() {
-    let often = |options: &mut HealingOptions| options.scrub_interval = Duration::from_millis(50);
+    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
     let mut cluster = TestCluster::with("heal-rotten-snapshot", 3, often);
     cluster.compact(3);
     let members = cluster.at(3).status().members_version;
@@ -725,7 +729,7 @@ fn unreadable_member_file_is_not_treated_as_missing() {
     // Replace the member file with a directory, because reading a directory as a file fails for
     // every user, including root.
     fs::create_dir_all(dir.0.join("data.member")).expect("creates");
-    let found = Healing::new(dir.0.join("data")).member_file();
+    let found = Repairer::new(dir.0.join("data")).member_file();
     assert!(
         matches!(found, Err(StartError::UnreadableMemberFile { .. })),
         "{found:?}"

@@ -62,14 +62,17 @@ fn client_skips_an_address_that_another_cluster_reuses() {
 fn rebuilt_cluster_rejects_old_clients_and_sessions() {
     let hosts = members(1);
     let replica = bootstrap(&hosts[0], "");
-    let once = outcome(replica.register_session()).unwrap().once();
+    let request_id = outcome(replica.register_session())
+        .unwrap()
+        .next_request_id();
     let client = Client::<Journal>::new([&hosts[0].1]);
     assert_eq!(outcome(client.propose("a".into())), Ok(1));
     stop([replica]);
 
     let rebuilt = bootstrap(&hosts[0], "");
     outcome(rebuilt.register_session()).unwrap();
-    let result = outcome(rebuilt.propose_with("b".into(), ProposeOptions::new().once(once)));
+    let result =
+        outcome(rebuilt.propose_with("b".into(), ProposeOptions::new().request_id(request_id)));
     assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
     // The first attempt may use the broken connection, which leaves its outcome unknown.
     let error = outcome(client.propose("b".into())).unwrap_err();
@@ -109,7 +112,7 @@ fn promotion_waits_for_the_learner() {
         first.change_members(promote(2)),
         client.change_members(promote(3)),
     );
-    outcome(client.change_members(promote(3).once_committed())).unwrap_err();
+    outcome(client.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
     let _learners = [1, 2].map(|at| join(&hosts[at], &hosts[0], "").unwrap());
     assert!(outcome(second).unwrap().is_voter(ReplicaId(2)));
     assert!(outcome(third).unwrap().is_voter(ReplicaId(3)));

@@ -4,16 +4,17 @@
 use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, TIMEOUT, Watchdog, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use little_raft::status::ApplyError;
 use little_raft::storage::{MemoryStorage, Storage};
 use little_raft::{Builder, Context, Replica};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, TIMEOUT, Watchdog, outcome, stop, timing, until};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -70,13 +71,13 @@ impl RawStateMachine for Faulty {
 }
 
 impl DurableStateMachine for Faulty {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         self.1.check(Operation::Commit)?;
         self.0.commit(upto, library)
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
-        self.0.durable()
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.0.last_persisted()
     }
 }
 

@@ -126,7 +126,9 @@ fn previously_added_member_can_join() {
             })
         };
         let version = version_when_bound(&first);
-        let added = MemberChange::new().add_learner(2, &second).once_committed();
+        let added = MemberChange::new()
+            .add_learner(2, &second)
+            .no_wait_for_promotion();
         outcome(first.change_members(added)).expect("replica should be added");
         let joiner = join(2, &second, &initial_members[0].1, hosts).expect("replica should join");
         // The version has increased by two, because one change added the replica and a second change

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::common::{Journal, TestCluster, outcome, until};
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::status::State;
+
+use crate::common::{Journal, TestCluster, outcome, until};
 
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
@@ -77,7 +78,7 @@ fn deposed_leader_is_notified_and_fenced() {
 
     let late = outcome(leadership.propose("late".into()));
     assert!(
-        matches!(late, Err(ProposeError::OtherTerm { .. })),
+        matches!(late, Err(ProposeError::TermMismatch { .. })),
         "{late:?}"
     );
 }

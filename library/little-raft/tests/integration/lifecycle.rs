@@ -12,7 +12,7 @@ use little_raft::error::{
     MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use little_raft::status::State;
 use little_raft::storage::MemoryStorage;
@@ -48,7 +48,7 @@ struct Probe {
 /// A state machine that counts commands in a file.
 struct Tally {
     count: u64,
-    committed: (Position, LibraryState),
+    committed: (LogId, LibraryState),
     fault: Fault,
     file: PathBuf,
     probe: Arc<Probe>,
@@ -78,7 +78,7 @@ impl Tally {
             vec![0; 24]
         };
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
-        let position = Position {
+        let position = LogId {
             term: number(8),
             index: number(16),
         };
@@ -149,7 +149,7 @@ impl RawStateMachine for Tally {
 }
 
 impl DurableStateMachine for Tally {
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         if self.fault == Fault::CorruptCommit {
             return Err(corrupt());
         }
@@ -159,7 +159,7 @@ impl DurableStateMachine for Tally {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.committed.clone()
     }
 }
@@ -242,7 +242,9 @@ impl Three {
             let mut members = status.members.iter();
             let is_intact = members
                 .all(|member| member.role == Some(Role::Voter) && member.directory_id.is_some())
-                && status.repair.is_none_or(|repair| repair.ended.is_some())
+                && status
+                    .repair
+                    .is_none_or(|repair| repair.finished_at.is_some())
                 && self.dir.0.join("3.member").exists();
             (is_intact && count(self.third())? == count(&self.replicas[0])?).then_some(())
         });
@@ -254,7 +256,7 @@ impl Three {
             status
                 .repair
                 .as_ref()
-                .is_some_and(|repair| repair.ended.is_some())
+                .is_some_and(|repair| repair.finished_at.is_some())
         });
         let repair = outcome(ended).expect("replica should not stop").repair;
         self.await_intact();
@@ -309,7 +311,7 @@ impl Drop for Three {
 }
 
 fn scrub_often(builder: Builder<Tally>) -> Builder<Tally> {
-    builder.healing(|healing| healing.scrub_interval = Duration::from_millis(50))
+    builder.repair(|repair| repair.scrub_interval = Duration::from_millis(50))
 }
 
 #[test]
@@ -416,7 +418,7 @@ fn diverged_state_is_replaced_and_kept() {
     });
     three.inject(Fault::Diverge);
     assert!(three.await_repair().contains("diverged from the majority"));
-    assert!(three.dir.0.join("3/differing/state/tally").exists());
+    assert!(three.dir.0.join("3/diverged-data/state/tally").exists());
 }
 
 #[test]
@@ -455,7 +457,9 @@ fn requests_are_rejected_during_a_repair() {
         (None, None, State::Follower)
     );
     assert_eq!(
-        status.repair.map(|repair| (repair.cause, repair.ended)),
+        status
+            .repair
+            .map(|repair| (repair.cause, repair.finished_at)),
         Some(("bad page".into(), None))
     );
     assert_eq!(
@@ -555,7 +559,7 @@ fn panic_is_not_repaired() {
 #[test]
 fn corruption_stops_replica_if_repair_is_not_allowed() {
     let mut three = Three::with("supervisor-limit", |_, builder| {
-        builder.healing(|healing| healing.repairs_per_day = 0)
+        builder.repair(|repair| repair.repairs_per_day = 0)
     });
     let assert_stops = |three: &Three| {
         three
@@ -567,7 +571,7 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
     };
     assert_stops(&three);
     stop(three.replicas.pop());
-    three.adjust = Box::new(|_, builder| builder.healing(|healing| healing.enabled = false));
+    three.adjust = Box::new(|_, builder| builder.repair(|repair| repair.enabled = false));
     three.replicas.push(three.start(3).expect("starts"));
     assert_stops(&three);
 }
@@ -601,7 +605,7 @@ fn diverged_state_never_runs_again() {
     let mut three = Three::with("supervisor-diverged-source", |id, builder| {
         let builder =
             builder.options(|options| options.digest_interval = Duration::from_millis(20));
-        builder.healing(|healing| healing.repairs_per_day = if id == 3 { 0 } else { 3 })
+        builder.repair(|repair| repair.repairs_per_day = if id == 3 { 0 } else { 3 })
     });
     three.inject(Fault::Diverge);
     let reason = until("the stop", || three.third().status().stopped);
@@ -630,8 +634,8 @@ fn diverged_state_never_runs_again() {
         three.start(2).expect("starts"),
         third,
     ];
-    until("the repair", || three.third().status().repair?.ended);
-    assert!(three.dir.0.join("3/differing/state").exists());
+    until("the repair", || three.third().status().repair?.finished_at);
+    assert!(three.dir.0.join("3/diverged-data/state").exists());
 }
 
 #[test]

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, stop, timing, until,
-};
 use little_raft::Replica;
 use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::error::{ProposeError, StopReason};
 use little_raft::status::State;
+
+use crate::common::{
+    Dir, Journal, TestCluster, await_start, members, outcome, stop, timing, until,
+};
 
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = Replica::builder(id).members(members.to_vec());
@@ -173,7 +174,7 @@ fn invalid_changes_are_rejected_with_reason() {
             .all(|member| member.directory_id.is_some());
         bound.then_some(status.members_version)
     });
-    let soon = || MemberChange::new().within(Duration::from_secs(5));
+    let soon = || MemberChange::new().timeout(Duration::from_secs(5));
     let alike = little_raft::config::Timing {
         heartbeat: Duration::from_secs(1),
         election: Duration::from_secs(1),
@@ -187,7 +188,7 @@ fn invalid_changes_are_rejected_with_reason() {
         ),
         (soon().promote(8), "replica 8 is not a member"),
         (
-            soon().remove(3).expecting(version + 7),
+            soon().remove(3).if_version(version + 7),
             &format!("expected {}, found {version}", version + 7),
         ),
         (soon().add(7, "1"), "is the address of replica 1"),
@@ -276,7 +277,7 @@ fn stopping_leader_transfers_leadership() {
 #[test]
 fn addition_can_complete_once_committed() {
     let cluster = TestCluster::stable(3);
-    let change = MemberChange::new().add(4, "nobody").once_committed();
+    let change = MemberChange::new().add(4, "nobody").no_wait_for_promotion();
     let joined = outcome(cluster.at(cluster.follower()).change_members(change))
         .expect("replica should be added");
     let member = joined

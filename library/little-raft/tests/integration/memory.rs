@@ -184,7 +184,7 @@ fn proposal_for_other_term_is_not_applied() {
         let wanted = current + 1;
         assert_eq!(
             in_term(wanted),
-            Err(ProposeError::OtherTerm { wanted, current })
+            Err(ProposeError::TermMismatch { wanted, current })
         );
         assert_eq!(in_term(current), Ok(count));
     }

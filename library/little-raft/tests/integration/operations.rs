@@ -11,8 +11,8 @@ use little_raft::storage::MemoryStorage;
 
 use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing};
 
-fn within(time: Duration) -> ProposeOptions {
-    ProposeOptions::new().within(time)
+fn timeout(time: Duration) -> ProposeOptions {
+    ProposeOptions::new().timeout(time)
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn command_without_leader_times_out() {
     let first = outcome(
         cluster
             .at(leader)
-            .propose_with("first".into(), within(TIMEOUT)),
+            .propose_with("first".into(), timeout(TIMEOUT)),
     )
     .expect("proposal should succeed");
     assert_eq!(first.response, 1);
@@ -34,7 +34,11 @@ fn command_without_leader_times_out() {
     assert!(status.is_ok());
     cluster.hub.isolate(leader);
     let soon = Duration::from_millis(100);
-    let lost = outcome(cluster.at(leader).propose_with("lost".into(), within(soon)));
+    let lost = outcome(
+        cluster
+            .at(leader)
+            .propose_with("lost".into(), timeout(soon)),
+    );
     assert_eq!(
         lost,
         Err(ProposeError::Unknown(UnknownCause::Timeout)),
@@ -42,7 +46,11 @@ fn command_without_leader_times_out() {
     );
     let alone = |status: &Status| status.leader.is_none();
     outcome(cluster.at(leader).status_when(alone)).expect("leader should step down");
-    let none = outcome(cluster.at(leader).propose_with("none".into(), within(soon)));
+    let none = outcome(
+        cluster
+            .at(leader)
+            .propose_with("none".into(), timeout(soon)),
+    );
     assert_eq!(none, Err(ProposeError::NoLeader));
 }
 
@@ -55,7 +63,7 @@ fn stop_completes_all_pending_operations() {
     let replica = replica
         .start(Journal::default)
         .expect("replica should start");
-    let proposed = replica.propose_with("x".into(), within(TIMEOUT));
+    let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("replica should stop cleanly");
     assert_eq!(outcome(proposed), Err(ProposeError::Stopped));

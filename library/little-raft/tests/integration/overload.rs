@@ -1,24 +1,24 @@
 //! Tests for a replica with a slow or hung state machine, using real threads. Throughput and timing
 //! are covered separately by the engine's tests, which use a simulated clock.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
-use crate::common::{TIMEOUT, TestCluster, outcome, stop, timing, until};
 use little_raft::cluster::MemoryCluster;
 use little_raft::config::Timing;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, UnknownCause};
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, Position,
-    RawStateMachine, Snapshot,
+    Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
+    Snapshot,
 };
 use little_raft::request::ProposeOptions;
 use little_raft::status::Event;
 use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica};
+
+use crate::common::{TIMEOUT, TestCluster, outcome, stop, timing, until};
 
 /// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
@@ -69,7 +69,7 @@ impl Snapshot for Slow {
 }
 
 /// A durable state machine, whose snapshots are written while they are sent.
-struct Streaming(Slow, (Position, LibraryState));
+struct Streaming(Slow, (LogId, LibraryState));
 
 impl RawStateMachine for Streaming {
     type Kind = Durable;
@@ -93,12 +93,12 @@ impl RawStateMachine for Streaming {
 }
 
 impl DurableStateMachine for Streaming {
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         self.1 = (position, library.clone());
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.1.clone()
     }
 }
@@ -129,7 +129,7 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
         ..Slow::default()
     };
     let replica = single(&machine);
-    let patient = ProposeOptions::new().within(10 * TIMEOUT);
+    let patient = ProposeOptions::new().timeout(10 * TIMEOUT);
     let propose = |_| replica.propose_with(Bytes::new(), patient);
     let mut backlog: Vec<_> = (0..10_000).map(propose).collect();
     until("a proposal is rejected", || {
@@ -230,7 +230,7 @@ fn stop_cancels_sending_a_snapshot() {
     };
     propose();
     hub.isolate(3);
-    let last = replicas[2].status().last;
+    let last = replicas[2].status().last_index;
     until("the other logs are compacted", || {
         propose();
         let is_compacted = |replica: &Replica<_>| {

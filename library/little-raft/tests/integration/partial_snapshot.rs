@@ -1,13 +1,13 @@
 //! A partially received snapshot survives a restart of the built-in storage.
 
 use little_raft::cluster::{ReplicaId, Witness};
-use little_raft::raw::{Bytes, Position, Snapshot};
+use little_raft::raw::{Bytes, LogId, Snapshot};
 use little_raft::storage::{Identity, SnapshotMeta, Storage};
 use little_raft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
 use little_raft_engine::{EngineInput, FileWork, FileWorker, FullSnapshot};
 use little_raft_node::WalStorage;
 
-const AT: Position = Position { term: 1, index: 5 };
+const AT: LogId = LogId { term: 1, index: 5 };
 const LEADER: ReplicaId = ReplicaId(2);
 const NEXT_LEADER: ReplicaId = ReplicaId(3);
 

@@ -22,7 +22,7 @@ fn read_at_least_sees_write_on_any_replica() {
             .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
     }
-    let index = test_cluster.at(leader).status().last + 1_000;
+    let index = test_cluster.at(leader).status().last_index + 1_000;
     let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
     assert_eq!(error, Err(ReadError::NotReached { index }));
 }
@@ -39,9 +39,9 @@ fn any_replica_can_query_the_leader() {
             Ok(format!("{asks} asks who leads in term {term}").into())
         );
     }
-    let (bytes, bytes_max) = ((16 << 10) + 1, 16 << 10);
+    let (bytes, max_bytes) = ((16 << 10) + 1, 16 << 10);
     let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
-    assert_eq!(too_long, Err(ReadError::TooLong { bytes, bytes_max }));
+    assert_eq!(too_long, Err(ReadError::TooLarge { bytes, max_bytes }));
 
     test_cluster.kill(leader);
     // The query is first sent to the failed leader.
@@ -77,14 +77,14 @@ fn stale_read_reports_time_since_last_contact() {
                 .read_stale(|journal| journal.commands.len()),
         );
         let read = read.expect("stale read should not need a quorum");
-        (read.out_of_contact > Duration::from_millis(300)).then_some(read)
+        (read.since_last_contact > Duration::from_millis(300)).then_some(read)
     });
     assert_eq!(alone.value, 1);
     test_cluster.kill(follower);
     test_cluster.start(follower);
     let restarted =
         outcome(test_cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
-    assert_eq!(restarted.out_of_contact, Duration::MAX);
+    assert_eq!(restarted.since_last_contact, Duration::MAX);
 }
 
 /// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use little_raft::Replica;
 use little_raft::cluster::{Codec, MemberChange, ReplicaId, Role};
-use little_raft::raw::{Bytes, Position, RawStateMachine};
+use little_raft::raw::{Bytes, LogId, RawStateMachine};
 use little_raft::status::State;
 use little_raft::storage::{Identity, Opened, SnapshotMeta, Storage};
 use little_raft_node::WalStorage;
@@ -199,7 +199,7 @@ fn recovery_commits_uncommitted_entries() {
     });
     let leader = test_cluster.swap_remove(leader);
     stop(test_cluster);
-    let before = leader.status().last;
+    let before = leader.status().last_index;
     let pending = leader.propose("perhaps".into());
     until("the entry is durable", || {
         (leader.status().durable > before).then_some(())
@@ -233,7 +233,7 @@ fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
 
 /// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
 /// after receiving it. Returns the position of the snapshot.
-fn receive(at: &Dir, from: u64, to: u64) -> Position {
+fn receive(at: &Dir, from: u64, to: u64) -> LogId {
     let (sender, opened) = open(at, from);
     let (receiver, _) = open(at, to);
     let base = opened.snapshots.last().expect("a snapshot should exist");
@@ -323,7 +323,7 @@ fn durable_state_machine_resumes_with_new_membership() {
     // If the log cannot continue from the state machine's position, recovery fails without changing
     // anything.
     let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
-    let beyond = Position::new(survivor.last.index + 5, survivor.last.term);
+    let beyond = LogId::new(survivor.last.index + 5, survivor.last.term);
     let error = recover_cluster(dir(&at, 3), &accept().machine_at(beyond));
     let error = error.expect_err("recovery should fail").to_string();
     let said = format!("the state machine is at {beyond}, which does not match");
@@ -414,10 +414,10 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
     stop(test_cluster);
     let last = inspect_cluster(dir(&at, 3)).expect("inspects").last;
-    let ahead = accept().machine_at(Position::new(last.index + 1, last.term));
+    let ahead = accept().machine_at(LogId::new(last.index + 1, last.term));
     let error = recover_cluster(dir(&at, 3), &ahead).expect_err("recovery should fail");
     assert!(
-        matches!(error, RecoverError::OtherMachine { .. }),
+        matches!(error, RecoverError::StateMachineMismatch { .. }),
         "{error}"
     );
 }

@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::{Builder, Replica};
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     let builder = Replica::<Journal>::builder(id).members(members.to_vec());
@@ -26,7 +27,7 @@ fn start_rejected(id: u64, members: &[(u64, String)], dir: &Path, text: &str) ->
     let builder =
         builder(id, members, dir).options(|options| options.timeout = Duration::from_millis(300));
     let replica = builder
-        .healing(|healing| healing.enabled = false)
+        .repair(|repair| repair.enabled = false)
         .start(Journal::default)
         .and_then(await_start)
         .expect("replica should start");

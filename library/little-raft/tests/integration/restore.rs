@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, members, outcome, stop, timing};
 use little_raft::Replica;
 use little_raft::cluster::MemberChange;
 use little_raft::error::ProposeError;
-use little_raft::raw::{DurableStateMachine, Position};
+use little_raft::raw::{DurableStateMachine, LogId};
 use little_raft::request::ProposeOptions;
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::inspect_cluster;
 use little_raft_tools::restore::{Restoration, restore_cluster};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, Watchdog, members, outcome, stop, timing};
 
 const TOKEN: &str = "ours";
 const STATE: u64 = 1_000;
@@ -68,7 +69,7 @@ fn p59_restored_state_reaches_initial_and_new_members() {
             .all(|(_, cluster)| *cluster == restored[0].1)
     );
     let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
-    assert_eq!(survivor.last, Position::new(2, 1));
+    assert_eq!(survivor.last, LogId::new(2, 1));
     assert!(!survivor.is_unfinished);
 
     // Two replicas are a majority. The third one starts later and catches up.
@@ -128,7 +129,7 @@ fn p59_members_restored_from_different_states_reject_each_other() {
     let third = start(3, &everybody, &at, &third);
     let test_cluster = [&old, &second, &third];
     // The replicas agree on the membership, but no leader is elected.
-    let patience = ProposeOptions::new().within(10 * timing().election);
+    let patience = ProposeOptions::new().timeout(10 * timing().election);
     let waiting = test_cluster.map(|replica| replica.propose_with("+1".into(), patience));
     for ended in waiting.map(outcome) {
         assert!(matches!(ended, Err(ProposeError::Rejected(_))), "{ended:?}");

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};
 
-use crate::common::{TIMEOUT, outcome, stop, timing};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::{ProposeError, ReadError};
 use little_raft::request::ProposeOptions;
@@ -12,6 +11,8 @@ use little_raft::storage::MemoryStorage;
 use little_raft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
+
+use crate::common::{TIMEOUT, outcome, stop, timing};
 
 fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
     let builder = Replica::builder(1).members([(1, "")]).timing(timing());
@@ -217,13 +218,13 @@ fn unserializable_response_fails_only_the_retry() {
         .unwrap();
     let mut session = outcome(replica.register_session()).unwrap();
     for is_encodable in [false, true] {
-        let options = ProposeOptions::new().once(session.once());
+        let options = ProposeOptions::new().request_id(session.next_request_id());
         let first = outcome(replica.propose_with(is_encodable, options)).unwrap();
         assert_eq!(first.response, Some(is_encodable.then(Post::default)));
         outcome(replica.take_snapshot()).unwrap();
         let retry = outcome(replica.propose_with(is_encodable, options));
         assert!(
-            matches!(retry, Err(ProposeError::Settled { .. })),
+            matches!(retry, Err(ProposeError::ResponseDiscarded { .. })),
             "{retry:?}"
         );
     }

@@ -5,15 +5,15 @@ use std::io::{self, Read};
 use little_raft::cluster::MemoryCluster;
 use little_raft::error::ProposeError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::request::{Once, ProposeOptions, Session};
+use little_raft::request::{ProposeOptions, RequestId, Session};
 use little_raft::storage::MemoryStorage;
 use little_raft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop};
 
-fn under(once: Once) -> ProposeOptions {
-    ProposeOptions::new().once(once)
+fn under(request_id: RequestId) -> ProposeOptions {
+    ProposeOptions::new().request_id(request_id)
 }
 
 fn session(replica: &Replica<Journal>) -> Session {
@@ -29,7 +29,7 @@ fn p56_retry_on_any_replica_returns_original_response() {
     let mut cluster = TestCluster::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut session = session(cluster.at(follower));
-    let (first, second) = (session.once(), session.once());
+    let (first, second) = (session.next_request_id(), session.next_request_id());
     for id in [follower, leader, follower] {
         let answered = response(cluster.at(id).propose_with("first".into(), under(first)));
         assert_eq!(answered, Ok(1));
@@ -70,15 +70,15 @@ fn p56_durable_state_machine_persists_sessions() {
     };
     let replica = start();
     let mut session = outcome(replica.register_session()).expect("session should be registered");
-    let once = session.once();
+    let request_id = session.next_request_id();
     assert_eq!(
-        response(replica.propose_with("+1".into(), under(once))),
+        response(replica.propose_with("+1".into(), under(request_id))),
         Ok(1)
     );
     stop([replica]);
     let replica = start();
     assert_eq!(
-        response(replica.propose_with("+1".into(), under(once))),
+        response(replica.propose_with("+1".into(), under(request_id))),
         Ok(1)
     );
     assert_eq!(outcome(replica.propose("+1".into())), Ok(2));
@@ -118,12 +118,12 @@ fn sessions_require_a_response_encoding() {
         .expect("replica should start");
     let rejected = outcome(replica.register_session());
     assert_eq!(rejected, Err(ProposeError::NoSessions));
-    let once = Once {
+    let request_id = RequestId {
         session: 1,
         number: 1,
         settled: 1,
     };
-    let rejected = response(replica.propose_with("x".into(), under(once)));
+    let rejected = response(replica.propose_with("x".into(), under(request_id)));
     assert_eq!(rejected, Err(ProposeError::NoSessions));
     outcome(replica.propose("x".into())).expect("proposal should succeed");
 }

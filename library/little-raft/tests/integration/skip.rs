@@ -5,21 +5,22 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, response, short_timing, stop, timing,
-    until,
-};
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{EntryId, ProposeError, ReadError, StopReason, UnknownCause};
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use little_raft::request::ProposeOptions;
 use little_raft::status::Event;
 use little_raft::{Builder, Context, Replica};
 use little_raft_tools::skip::{SkipError, skip_entry};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, response, short_timing, stop, timing,
+    until,
+};
 
 /// Replicas with data directories.
 struct TestCluster {
@@ -70,7 +71,7 @@ impl TestCluster {
     fn three(&self) -> [Replica<Journal>; 3] {
         let three = [1, 2, 3].map(|id| self.start(id));
         assert!(
-            outcome(three[0].propose_with("before".into(), ProposeOptions::new().within(TIMEOUT)))
+            outcome(three[0].propose_with("before".into(), ProposeOptions::new().timeout(TIMEOUT)))
                 .is_ok()
         );
         for replica in &three {
@@ -81,7 +82,7 @@ impl TestCluster {
 
     /// Proposes the command `panic`, and waits until it has stopped all the given replicas.
     fn poison(&self, replicas: Vec<Replica<Journal>>) -> EntryId {
-        drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
+        drop(replicas[0].propose_with("panic".into(), ProposeOptions::new().timeout(TIMEOUT)));
         self.all_fail(replicas)
     }
 
@@ -144,7 +145,7 @@ fn skip_applies_to_lagging_new_and_restarted_replicas() {
         cluster.start(id)
     });
     assert!(
-        outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+        outcome(one.propose_with("after".into(), ProposeOptions::new().timeout(TIMEOUT))).is_ok()
     );
     for replica in [&one, &two] {
         assert_eq!(commands(replica), ["before", "after"]);
@@ -209,7 +210,7 @@ fn minority_cannot_skip_applied_entry() {
         cluster.start(3),
     );
     assert!(
-        outcome(one.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+        outcome(one.propose_with("panic".into(), ProposeOptions::new().timeout(TIMEOUT))).is_ok()
     );
     let entry = failure(&three);
     let rejected = skip_entry(cluster.dir(1), entry);
@@ -235,7 +236,7 @@ fn minority_cannot_skip_applied_entry() {
         .expect("replica should log a warning");
     assert!(said.contains("until a majority agrees"), "{said}");
     assert!(
-        outcome(one.propose_with("after".into(), ProposeOptions::new().within(TIMEOUT))).is_ok()
+        outcome(one.propose_with("after".into(), ProposeOptions::new().timeout(TIMEOUT))).is_ok()
     );
     assert_eq!(commands(&two), ["panic", "after"]);
     assert!(three.status().applied < entry.position.index);
@@ -245,7 +246,7 @@ fn minority_cannot_skip_applied_entry() {
 fn replica_that_applied_skipped_entry_stops() {
     let cluster = TestCluster::new("applied", 3);
     let (one, two, three) = (cluster.start(1), cluster.start(2), cluster.start_mended(3));
-    drop(three.propose_with("panic".into(), ProposeOptions::new().within(TIMEOUT)));
+    drop(three.propose_with("panic".into(), ProposeOptions::new().timeout(TIMEOUT)));
     let entry = cluster.all_fail(vec![one, two]);
     let [one, two] = [1, 2].map(|id| cluster.start(id));
     until("the entry is applied", || {
@@ -270,7 +271,7 @@ fn skip_requires_exact_unapplied_entry() {
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let entry = failure(&replica);
-    let Position { index, term } = entry.position;
+    let LogId { index, term } = entry.position;
     let at = |position| EntryId { position, ..entry };
     let checksum = !entry.checksum;
     let is_rejected = |entry| {
@@ -279,8 +280,8 @@ fn skip_requires_exact_unapplied_entry() {
             Err(SkipError::NotFailed { .. })
         )
     };
-    assert!(is_rejected(at(Position::new(index - 1, term))));
-    assert!(is_rejected(at(Position::new(index, term + 1))));
+    assert!(is_rejected(at(LogId::new(index - 1, term))));
+    assert!(is_rejected(at(LogId::new(index, term + 1))));
     assert!(is_rejected(EntryId { checksum, ..entry }));
     assert_eq!(commands(&cluster.start_mended(1)), ["panic"]);
     assert!(is_rejected(entry));
@@ -291,9 +292,9 @@ fn session_retry_of_skipped_command_fails_without_panic() {
     let cluster = TestCluster::new("session", 1);
     let replica = cluster.start(1);
     let mut session = outcome(replica.register_session()).expect("session should be registered");
-    let (bad, good) = (session.once(), session.once());
-    let propose = |replica: &Replica<Journal>, command: &'static str, once| {
-        response(replica.propose_with(command.into(), ProposeOptions::new().once(once)))
+    let (bad, good) = (session.next_request_id(), session.next_request_id());
+    let propose = |replica: &Replica<Journal>, command: &'static str, request_id| {
+        response(replica.propose_with(command.into(), ProposeOptions::new().request_id(request_id)))
     };
     assert_eq!(
         propose(&replica, "panic", bad),
@@ -335,12 +336,12 @@ impl RawStateMachine for Fragile {
 }
 
 impl DurableStateMachine for Fragile {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         self.0.commit(upto, library)
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
-        self.0.durable()
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.0.last_persisted()
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::error::{ProposeError, StartError, StopReason};
-use little_raft::raw::{self, Durable, Encoding, LibraryState, Position};
+use little_raft::raw::{self, Durable, Encoding, LibraryState, LogId};
 use little_raft::request::ProposeOptions;
 use little_raft::{Builder, Context, Replica, testing};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ const FATAL: u64 = 2_000_000;
 struct Record {
     total: u64,
     applied: u64,
-    position: Position,
+    position: LogId,
     library: Vec<u8>,
 }
 
@@ -102,7 +102,7 @@ impl raw::RawStateMachine for Store {
         self.crashes |= add == CRASH;
         (self.current.total, self.current.applied) = (self.current.total + add, context.index);
         if self.mode == Mode::Undeclared {
-            self.current.position = Position::new(context.index, context.term);
+            self.current.position = LogId::new(context.index, context.term);
         }
         if matches!(self.mode, Mode::PerCommand | Mode::Undeclared) {
             self.write()?;
@@ -123,7 +123,7 @@ impl raw::RawStateMachine for Store {
 }
 
 impl raw::DurableStateMachine for Store {
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         if self.crashes {
             return Err(io::Error::other("crash"));
         }
@@ -134,7 +134,7 @@ impl raw::DurableStateMachine for Store {
         }
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         (
             self.stored.position,
             LibraryState(self.stored.library.clone().into()),
@@ -197,15 +197,15 @@ fn command_that_the_store_has_committed_is_not_applied_again() {
     let hosts = Hosts::new();
     let replica = start(hosts.builder(1), Mode::PerCommand).unwrap();
     let mut session = outcome(replica.register_session()).unwrap();
-    let options = ProposeOptions::new().once(session.once());
+    let options = ProposeOptions::new().request_id(session.next_request_id());
     assert!(outcome(replica.propose_with(CRASH, options)).is_err());
     stop([replica]);
 
     let replica = start(hosts.builder(1), Mode::PerCommand).unwrap();
     assert_eq!(total(&replica), CRASH);
     let retried = response(replica.propose_with(CRASH, options));
-    assert_eq!(retried, Err(ProposeError::Settled { number: 1 }));
-    let options = ProposeOptions::new().once(session.once());
+    assert_eq!(retried, Err(ProposeError::ResponseDiscarded { number: 1 }));
+    let options = ProposeOptions::new().request_id(session.next_request_id());
     assert_eq!(response(replica.propose_with(1, options)), Ok(CRASH + 1));
 }
 

@@ -3,11 +3,12 @@
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
 
-use crate::common::{TestCluster, outcome, until};
 use futures_core::Stream;
 use little_raft::error::ReadError;
 use little_raft::request::ProposeOptions;
 use little_raft_engine::pending::block_on;
+
+use crate::common::{TestCluster, outcome, until};
 
 #[test]
 fn follower_delivers_old_and_new_commands_in_order() {
@@ -29,7 +30,7 @@ fn follower_delivers_old_and_new_commands_in_order() {
         let item = subscription
             .blocking_recv()
             .expect("log should contain the command");
-        assert!((item.index, item.command) == *command && item.once.is_none());
+        assert!((item.index, item.command) == *command && item.request_id.is_none());
         assert!(follower.status().applied >= item.index);
     }
 }
@@ -38,18 +39,22 @@ fn follower_delivers_old_and_new_commands_in_order() {
 fn retry_is_delivered_with_the_same_session_key() {
     let cluster = TestCluster::new(1);
     let replica = cluster.at(1);
-    let once = outcome(replica.register_session())
+    let request_id = outcome(replica.register_session())
         .expect("session should be registered")
-        .once();
+        .next_request_id();
     let mut subscription = replica.subscribe(0);
     for _ in 0..2 {
-        let attempt = replica.propose_with("pay".into(), ProposeOptions::new().once(once));
+        let attempt =
+            replica.propose_with("pay".into(), ProposeOptions::new().request_id(request_id));
         let committed = outcome(attempt).expect("proposal should succeed");
         let item = subscription
             .blocking_recv()
             .expect("log should contain the command");
         assert_eq!((committed.response, item.index), (1, committed.index));
-        assert_eq!((item.command, item.once), ("pay".into(), Some(once)));
+        assert_eq!(
+            (item.command, item.request_id),
+            ("pay".into(), Some(request_id))
+        );
     }
 }
 
@@ -133,11 +138,14 @@ fn stop_ends_a_waiting_subscription() {
 fn attempt_in_an_expired_session_is_not_delivered() {
     let cluster = TestCluster::new(1);
     let replica = cluster.at(1);
-    let mut once = outcome(replica.register_session())
+    let mut request_id = outcome(replica.register_session())
         .expect("session should be registered")
-        .once();
-    once.session += 1_000;
-    let attempt = replica.propose_with("rejected".into(), ProposeOptions::new().once(once));
+        .next_request_id();
+    request_id.session += 1_000;
+    let attempt = replica.propose_with(
+        "rejected".into(),
+        ProposeOptions::new().request_id(request_id),
+    );
     outcome(attempt).expect_err("unknown session should be rejected");
     outcome(replica.propose("applied".into())).expect("proposal should succeed");
     let item = replica

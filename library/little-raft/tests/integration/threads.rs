@@ -69,7 +69,7 @@ fn panicking_command_stops_replica_and_fails_requests() {
     let status = until("the data directory is bound", || {
         let status = test_cluster.at(1).status();
         let is_bound = status.members[0].directory_id.is_some();
-        (is_bound && status.applied == status.last).then_some(status)
+        (is_bound && status.applied == status.last_index).then_some(status)
     });
     let pending = test_cluster.at(1).propose("panic".into());
     assert_eq!(
@@ -219,29 +219,29 @@ fn continuous_stale_reads_do_not_starve_apply() {
 fn oversized_command_is_rejected() {
     let test_cluster = TestCluster::new(1);
     let huge = outcome(test_cluster.at(1).propose(vec![0; 8 << 20].into()));
-    let Err(ProposeError::TooLarge { bytes_max, .. }) = huge else {
+    let Err(ProposeError::TooLarge { max_bytes, .. }) = huge else {
         panic!("{huge:?}")
     };
-    let bytes = bytes_max + 1;
+    let bytes = max_bytes + 1;
     let rejected = outcome(test_cluster.at(1).propose(vec![0; bytes].into()));
-    assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, bytes_max }));
+    assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, max_bytes }));
     assert_eq!(
-        outcome(test_cluster.at(1).propose(vec![b'x'; bytes_max].into())),
+        outcome(test_cluster.at(1).propose(vec![b'x'; max_bytes].into())),
         Ok(1)
     );
 }
 
 #[test]
 fn partitioned_leader_limits_uncommitted_bytes() {
-    let bytes_max = 10_000;
+    let max_bytes = 10_000;
     let test_cluster = TestCluster::stable_with(3, |builder| {
-        builder.options(|options| options.uncommitted_bytes = bytes_max)
+        builder.options(|options| options.uncommitted_bytes = max_bytes)
     });
     let leader = test_cluster.leader();
     test_cluster.hub.isolate(leader);
     let _taken = test_cluster
         .at(leader)
-        .propose(vec![b'x'; bytes_max].into());
+        .propose(vec![b'x'; max_bytes].into());
     let rejected = outcome(test_cluster.at(leader).propose("one more".into()));
     assert_eq!(rejected, Err(ProposeError::Busy));
 }
@@ -293,11 +293,13 @@ fn p54_entry_committed_by_new_leader_gets_response() {
     assert_eq!(outcome(test_cluster.at(old).propose("first".into())), Ok(1));
     let others = (1..=3).filter(|id| *id != old);
     others.for_each(|id| test_cluster.hub.cut(id, old));
-    let before = test_cluster.at(old).status().last;
-    let options = little_raft::request::ProposeOptions::new().within(Duration::MAX);
+    let before = test_cluster.at(old).status().last_index;
+    let options = little_raft::request::ProposeOptions::new().timeout(Duration::MAX);
     let kept = test_cluster.at(old).propose_with("kept".into(), options);
     until("a follower has the entry", || {
-        let lasts = test_cluster.running().map(|replica| replica.status().last);
+        let lasts = test_cluster
+            .running()
+            .map(|replica| replica.status().last_index);
         (lasts.filter(|last| *last > before).count() >= 2).then_some(())
     });
     another_leader(&test_cluster, old);
@@ -433,7 +435,7 @@ impl Cluster for Reentrant {
         if let Some(replica) = replica {
             drop(replica.propose("from inside".into()));
             drop(replica.read(|_| ()));
-            let _ = self.called.send(replica.status().last as usize);
+            let _ = self.called.send(replica.status().last_index as usize);
         }
     }
 
@@ -628,7 +630,7 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
             .members
             .iter()
             .all(|member| member.directory_id.is_some());
-        (bound && status.applied == test_cluster.at(leader).status().last).then_some(())
+        (bound && status.applied == test_cluster.at(leader).status().last_index).then_some(())
     });
     stuck.store(true, Ordering::SeqCst);
     let held_up = thread::spawn({

@@ -7,7 +7,7 @@ use std::time::Duration;
 use little_raft::cluster::{MemoryCluster, ReplicaId};
 use little_raft::error::{ProposeError, StartError};
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Snapshot,
+    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Snapshot,
 };
 use little_raft::status::{State, Status};
 use little_raft::storage::MemoryStorage;
@@ -190,7 +190,7 @@ fn old_binary_refuses_to_start_from_a_newer_log_or_snapshot() {
 
 /// Version `V` of a durable state machine, which stores only the library's state.
 #[derive(Default)]
-struct Stored<const V: u32>(Arc<Mutex<(Position, LibraryState)>>);
+struct Stored<const V: u32>(Arc<Mutex<(LogId, LibraryState)>>);
 
 impl<const V: u32> RawStateMachine for Stored<V> {
     type Kind = Durable;
@@ -215,12 +215,12 @@ impl<const V: u32> RawStateMachine for Stored<V> {
 }
 
 impl<const V: u32> DurableStateMachine for Stored<V> {
-    fn commit(&mut self, position: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         *self.0.lock().unwrap() = (position, library.clone());
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         self.0.lock().unwrap().clone()
     }
 }

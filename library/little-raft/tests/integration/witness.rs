@@ -14,7 +14,7 @@ use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use little_raft::{Builder, Replica};
-use little_raft_core::{HardState, Member, Membership, Position, SnapshotMeta};
+use little_raft_core::{HardState, LogId, Member, Membership, SnapshotMeta};
 use little_raft_node::WalStorage;
 use little_raft_tools::RecoverError;
 use little_raft_tools::recover::{Recovery, recover_cluster};
@@ -141,7 +141,7 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     stop([first]);
     leads(&second);
     follows(&witness.replica, 2);
-    let begin = second.status().last;
+    let begin = second.status().last_index;
     propose(&second, 50);
     // The witness keeps all entries that only one full replica has, even across a restart.
     let kept = |witness: &Watched| (begin + 1..=begin + 50).all(|index| witness.has(index));
@@ -371,7 +371,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         .map(drop);
     let error = error.expect_err("a full replica should not start as a witness");
     assert!(
-        matches!(error, StartError::NoWitness { id: ReplicaId(1) }),
+        matches!(error, StartError::NotAWitness { id: ReplicaId(1) }),
         "{error}"
     );
     let error = recover_cluster(dir.0.join("3"), &Recovery::accept_data_loss());
@@ -393,7 +393,7 @@ fn replica_added_with_wrong_kind_stops() {
     let changes = MemberChange::new()
         .add_witness(3, "3")
         .add(4, "4")
-        .once_committed();
+        .no_wait_for_promotion();
     outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
     let ends = [
         until("the full replica stops", || full.status().stopped),
@@ -435,7 +435,7 @@ fn witness_starts_with_membership_of_former_replica() {
         ..Member::voter(WITNESS, "")
     };
     let base = SnapshotMeta {
-        position: Position::new(5, 1),
+        position: LogId::new(5, 1),
         membership: Membership::initial([Member::voter(1, ""), former]),
         ..SnapshotMeta::default()
     };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
-use little_raft_core::{Entry, EntryKind, Message, Position, ReplicaId, SnapshotMeta};
+use little_raft_core::{Entry, EntryKind, LogId, Message, ReplicaId, SnapshotMeta};
 use little_raft_net::{Handler, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
@@ -182,7 +182,7 @@ pub fn read(from: u64, to: u64, number: u64) -> Message {
 
 pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
     let entry = Entry {
-        position: Position::new(1, 1),
+        position: LogId::new(1, 1),
         proposal: 0,
         kind: EntryKind::Command,
         time: 0,
@@ -194,7 +194,7 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
             number,
             ..Stamp::default()
         },
-        prev: Position::default(),
+        prev: LogId::default(),
         committed: 0,
         compact_to: 0,
         time: 0,

@@ -91,7 +91,7 @@ impl Bootstrap {
             )?;
             return Some(EngineInput::Raft(Input::FoundOriginal(peer)).into());
         }
-        let is_unused = own.last == 0 && own.leader.is_none();
+        let is_unused = own.last_index == 0 && own.leader.is_none();
         let peers = is_unused.then(|| probe(&self.known_addresses(file)))?;
         is_in_wrong_cluster(
             &self.facts(Directory::Empty, file, &peers),

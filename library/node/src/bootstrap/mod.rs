@@ -39,7 +39,7 @@ use self::decision::{Decision, decide};
 pub use self::decision::{Directory, Settings, is_token_of};
 pub use self::discovery::ForeignPeers;
 use crate::peer::PeerReply;
-use crate::repair::{Healing, MemberFile};
+use crate::repair::{MemberFile, Repairer};
 
 /// How long a sole initial member listens for members that have joined since its first start.
 const LISTEN_TIME: Duration = Duration::from_secs(3);
@@ -85,15 +85,15 @@ impl Bootstrap {
         &self,
         stored: &mut Stored,
         peers: &[PeerReply],
-        healing: Option<&Healing>,
+        repairer: Option<&Repairer>,
         directory_id: u64,
         join: impl FnOnce() -> Result<u64, StartError>,
     ) -> Result<Identity, StartError> {
         let path = stored
             .file
             .as_ref()
-            .and(healing)
-            .map(Healing::member_file_path);
+            .and(repairer)
+            .map(Repairer::member_file_path);
         let decision = decide(&self.facts(stored.directory, stored.file.as_ref(), peers));
         let (cluster, initial_members) = match decision {
             Decision::Resume | Decision::Bootstrap => {

@@ -6,7 +6,7 @@ use little_raft_engine::MissingState;
 use little_raft_engine::error::StartError;
 use little_raft_wal::CorruptDirectory;
 
-use super::{Corruption, HealError, Healing, Peers};
+use super::{Corruption, Peers, RepairError, Repairer};
 
 /// A repair in progress. It keeps the data directory locked between attempts.
 pub(crate) struct PendingRepair<M> {
@@ -27,19 +27,19 @@ impl<M> PendingRepair<M> {
     /// Makes one attempt. `now` is the time since the Unix epoch.
     pub(crate) fn attempt(
         &mut self,
-        healing: &Healing,
+        repairer: &Repairer,
         peers: &dyn Peers,
         now: Duration,
-    ) -> Result<(), HealError> {
+    ) -> Result<(), RepairError> {
         let corruption = &self.corruption;
         match &mut self.work {
-            Work::MoveAside(Some(old)) => healing.repair(old, corruption, peers, now),
+            Work::MoveAside(Some(old)) => repairer.repair(old, corruption, peers, now),
             Work::MoveAside(old) => {
-                let old = old.insert(Box::new(healing.inspect()?));
-                healing.repair(old, corruption, peers, now)
+                let old = old.insert(Box::new(repairer.inspect()?));
+                repairer.repair(old, corruption, peers, now)
             }
             Work::Fetch(missing, _) => {
-                healing.fetch_state(missing, &corruption.to_string(), peers, now)
+                repairer.fetch_state(missing, &corruption.to_string(), peers, now)
             }
         }
     }

@@ -10,7 +10,7 @@ use thiserror::Error;
 /// was moved, unless the disk failed during the move.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum HealError {
+pub enum RepairError {
     /// A later attempt may succeed.
     #[error("waiting for peers: {0}")]
     Waiting(String),
@@ -28,7 +28,7 @@ pub enum HealError {
     LastCopy,
     /// Too few other members run the same version, or the cluster has only two members.
     #[error("the other members with version {0:?} are not a majority, so its state may be correct")]
-    OtherVersion(String),
+    VersionMismatch(String),
     /// The cluster does not recognize this data directory, or the transport cannot send requests.
     #[error("its request was rejected: {0}")]
     Rejected(String),

@@ -1,26 +1,26 @@
 //! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
 
-use little_raft_core::{Position, SnapshotMeta};
+use little_raft_core::{LogId, SnapshotMeta};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::persisted_meta;
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
 
-use super::{HealError, Healing};
+use super::{RepairError, Repairer};
 use crate::storage::open_failed;
 
-impl Healing {
+impl Repairer {
     /// Compacts the log up to the member's state, and returns whether that removed the corruption.
     /// The member keeps its vote and all later entries, so it remains a voter.
     pub(crate) fn drop_corrupt_prefix<M: RawStateMachine>(
         &self,
         machine: &M,
-    ) -> Result<bool, HealError> {
+    ) -> Result<bool, RepairError> {
         let (disk, dir) = (&*self.disk, &self.log_dir);
         let Some(own) = Wal::identity(disk, dir).map_err(open_failed)? else {
             return Ok(false);
         };
-        let state = match M::Kind::durable(machine) {
+        let state = match M::Kind::last_persisted(machine) {
             Some(_) => persisted_meta(machine, &SnapshotMeta::default())?.0,
             None => self.newest_intact_snapshot(own.directory_id)?,
         };
@@ -39,7 +39,7 @@ impl Healing {
             directory_id,
         );
         let newest = store
-            .and_then(|it| it.newest(Position::default()))
+            .and_then(|it| it.newest(LogId::default()))
             .map_err(StorageError::fatal)?;
         Ok(newest
             .snapshot

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use little_raft_core::{Codec, Identity, Member, Membership, codec_struct};
 use little_raft_engine::error::StartError;
 
-use super::Healing;
+use super::Repairer;
 use crate::peer::PeerReply;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
@@ -36,15 +36,15 @@ pub struct MemberFile {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RepairRecord {
     pub(super) cause: String,
-    pub(super) began: Duration,
-    pub(super) ended: Option<Duration>,
+    pub(super) started_at: Duration,
+    pub(super) finished_at: Option<Duration>,
     /// The subdirectory of the log directory that holds the old data.
     pub(super) old_data: Option<String>,
 }
 
 codec_struct! {
     MemberFile { identity, members, is_mounted, repairs }
-    RepairRecord { cause, began, ended, old_data }
+    RepairRecord { cause, started_at, finished_at, old_data }
 }
 
 impl MemberFile {
@@ -81,22 +81,24 @@ impl MemberFile {
 
     /// Returns whether a repair is in progress.
     pub fn is_repairing(&self) -> bool {
-        self.repairs.last().is_some_and(|last| last.ended.is_none())
+        self.repairs
+            .last()
+            .is_some_and(|last| last.finished_at.is_none())
     }
 
     /// Returns the repairs that moved data aside during the day before `now`.
     pub(super) fn recent_repairs(&self, now: Duration) -> impl Iterator<Item = &RepairRecord> {
         let repairs = self.repairs.iter();
-        repairs.filter(move |it| it.old_data.is_some() && now.saturating_sub(it.began) < DAY)
+        repairs.filter(move |it| it.old_data.is_some() && now.saturating_sub(it.started_at) < DAY)
     }
 
     /// Records the start of a repair, and drops the records that no longer count toward the limit.
-    pub fn begin_repair(&mut self, cause: String, began: Duration, old_data: Option<String>) {
-        self.repairs = self.recent_repairs(began).cloned().collect();
+    pub fn begin_repair(&mut self, cause: String, started_at: Duration, old_data: Option<String>) {
+        self.repairs = self.recent_repairs(started_at).cloned().collect();
         self.repairs.push(RepairRecord {
             cause,
-            began,
-            ended: None,
+            started_at,
+            finished_at: None,
             old_data,
         });
     }
@@ -108,7 +110,7 @@ impl MemberFile {
     }
 }
 
-impl Healing {
+impl Repairer {
     /// Reads the member file, unless it lists no other member. A corrupt copy counts as missing.
     ///
     /// # Errors

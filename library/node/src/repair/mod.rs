@@ -45,15 +45,15 @@ use little_raft_engine::error::StartError;
 use little_raft_wal::{Disk, RealDisk};
 
 pub(crate) use self::attempt::{PendingRepair, Work};
-pub use self::error::HealError;
+pub use self::error::RepairError;
 pub use self::member_file::MemberFile;
-pub use self::options::HealingOptions;
+pub use self::options::RepairOptions;
 pub use self::peers::Peers;
 pub use self::writer::MemberFileWriter;
 use crate::corruption::Corruption;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
-pub const DAMAGED: &str = "damaged";
+pub const CORRUPT_DATA: &str = "corrupt";
 /// A file in the log directory, which records a member of the cluster that this one duplicates.
 const DUPLICATE: &str = "duplicate";
 /// A file in the log directory, which records the index at which the state has diverged.
@@ -61,7 +61,7 @@ const DIVERGED: &str = "diverged";
 
 /// The paths and settings for repairing a member.
 #[derive(Clone)]
-pub struct Healing {
+pub struct Repairer {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// The directory that contains all data of the member.
@@ -76,14 +76,14 @@ pub struct Healing {
     /// The configured addresses of other members.
     pub addresses: Vec<String>,
     /// The limits.
-    pub options: HealingOptions,
+    pub options: RepairOptions,
     /// The version that a majority must run before a diverged state is discarded.
     pub version: String,
     /// Whether the member waits for all initial members even without the outer member file.
     pub waits_for_all: bool,
 }
 
-impl Healing {
+impl Repairer {
     /// Creates the default settings for a member whose data is in `dir`. The member file is
     /// `DIR.member`, next to that directory.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
@@ -100,7 +100,7 @@ impl Healing {
             replica: None,
             state: Vec::new(),
             addresses: Vec::new(),
-            options: HealingOptions::default(),
+            options: RepairOptions::default(),
             version: String::new(),
             waits_for_all: false,
         }

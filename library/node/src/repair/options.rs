@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Options for repairing lost or corrupt data. See `Builder::healing`.
+/// Options for repairing lost or corrupt data. See `Builder::repair`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct HealingOptions {
+pub struct RepairOptions {
     /// Whether the replica repairs itself. Defaults to `true`. If disabled, corruption stops the
     /// replica, and an operator must replace it. The replica then also does not scan for
     /// corruption, keeps no member file (see `BootstrapOptions::wait_for_all`), and does not
@@ -24,7 +24,7 @@ pub struct HealingOptions {
     pub release: Option<String>,
 }
 
-impl Default for HealingOptions {
+impl Default for RepairOptions {
     fn default() -> Self {
         Self {
             enabled: true,

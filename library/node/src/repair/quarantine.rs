@@ -9,23 +9,23 @@ use little_raft_engine::error::StorageError;
 use little_raft_wal::CorruptDirectory;
 
 use super::peers::check_source;
-use super::{Corruption, DAMAGED, DIVERGED, HealError, Healing, MemberFile, Peers};
+use super::{CORRUPT_DATA, Corruption, DIVERGED, MemberFile, Peers, RepairError, Repairer};
 use crate::peer::Demotion;
 use crate::storage::open_failed;
 
 /// The subdirectory for a diverged state, which is kept until another one replaces it.
-const DIFFERING: &str = "differing";
+const DIVERGED_DATA: &str = "diverged-data";
 /// The free space that the log needs in addition to a second copy of the data.
 const SPARE_BYTES: u64 = 64 << 20;
 /// The upper limit of the backoff between two repairs.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-impl Healing {
+impl Repairer {
     /// Locks the log directory of a stopped member, and reads its intact part.
     ///
     /// # Errors
     /// Fails if the member is running, or on an I/O error.
-    pub fn inspect(&self) -> Result<CorruptDirectory, HealError> {
+    pub fn inspect(&self) -> Result<CorruptDirectory, RepairError> {
         Ok(CorruptDirectory::read(&*self.disk, &self.log_dir).map_err(open_failed)?)
     }
 
@@ -36,19 +36,19 @@ impl Healing {
     /// corruption requires that the cluster commits this member's demotion to learner.
     ///
     /// # Errors
-    /// Returns [`HealError::Waiting`] if the cluster cannot replace the data yet.
+    /// Returns [`RepairError::Waiting`] if the cluster cannot replace the data yet.
     pub fn repair(
         &self,
         old: &CorruptDirectory,
         corruption: &Corruption,
         peers: &dyn Peers,
         now: Duration,
-    ) -> Result<(), HealError> {
+    ) -> Result<(), RepairError> {
         if *corruption == Corruption::WrongCluster {
             let is_reset = old
                 .reset_if_empty(&*self.disk, &self.log_dir)
                 .map_err(open_failed)?;
-            return is_reset.then_some(()).ok_or(HealError::LastCopy);
+            return is_reset.then_some(()).ok_or(RepairError::LastCopy);
         }
         let mut file = self.member_file_for(old.identity.as_ref())?;
         if let (Corruption::Diverged(index), None) = (corruption, self.read_marker(DIVERGED)) {
@@ -56,12 +56,12 @@ impl Healing {
                 .map_err(StorageError::from)?;
         }
         if old.hard_state.diverged_at.is_some() || old.hard_state.is_rolled_back {
-            return Err(HealError::LastCopy);
+            return Err(RepairError::LastCopy);
         }
         self.check_rate(&file, now)?;
         let state = self.state.iter().cloned();
         let log = old.names.iter().map(|name| self.log_dir.join(name));
-        let mut name = format!("{DAMAGED}/{}", now.as_millis());
+        let mut name = format!("{CORRUPT_DATA}/{}", now.as_millis());
         let paths: Vec<PathBuf> = match corruption {
             Corruption::State(_) if old.is_complete => state.collect(),
             Corruption::State(_) => {
@@ -80,7 +80,7 @@ impl Healing {
                         .ok_or(error)
                 })?;
                 self.demote(&file, old, peers)?;
-                name = DIFFERING.into();
+                name = DIVERGED_DATA.into();
                 // Move the state first, so that a crash cannot leave it next to an empty log.
                 state
                     .chain(log)
@@ -107,7 +107,7 @@ impl Healing {
         file: &MemberFile,
         index: u64,
         peers: &dyn Peers,
-    ) -> Result<(), HealError> {
+    ) -> Result<(), RepairError> {
         self.try_each(file, peers, |_, peer_info| check_source(&peer_info, index))
     }
 
@@ -116,7 +116,7 @@ impl Healing {
         file: &MemberFile,
         old: &CorruptDirectory,
         peers: &dyn Peers,
-    ) -> Result<(), HealError> {
+    ) -> Result<(), RepairError> {
         let demotion = Demotion {
             cluster: file.identity.cluster,
             id: file.identity.replica,
@@ -125,7 +125,7 @@ impl Healing {
         };
         self.try_each(file, peers, |peer, peer_info| {
             if !peer_info.has_leader {
-                return Err(HealError::Waiting("it has no leader".into()));
+                return Err(RepairError::Waiting("it has no leader".into()));
             }
             peers.demote(peer, &demotion)
         })
@@ -136,13 +136,13 @@ impl Healing {
     pub(super) fn member_file_for(
         &self,
         stored: Option<&Identity>,
-    ) -> Result<MemberFile, HealError> {
+    ) -> Result<MemberFile, RepairError> {
         let is_current =
             |file: &MemberFile| stored.is_none_or(|it| it.cluster == file.identity.cluster);
         self.member_file()?
             .filter(is_current)
             .filter(|file| self.replica.is_none_or(|id| id == file.identity.replica))
-            .ok_or(HealError::Alone)
+            .ok_or(RepairError::Alone)
     }
 
     pub(super) fn record_repair(
@@ -160,32 +160,32 @@ impl Healing {
 
     /// Enforces the daily limit, and the backoff after the previous repair. With the default limit,
     /// the backoff is 7 seconds after the first repair and 27 seconds after the second.
-    fn check_rate(&self, file: &MemberFile, now: Duration) -> Result<(), HealError> {
+    fn check_rate(&self, file: &MemberFile, now: Duration) -> Result<(), RepairError> {
         let count = file.recent_repairs(now).count() as u32;
         if count >= self.options.repairs_per_day {
-            return Err(HealError::TooOften(count));
+            return Err(RepairError::TooOften(count));
         }
         let used = f64::from(count) / f64::from(self.options.repairs_per_day);
         let backoff = BACKOFF_MAX.mul_f64(used * used);
         if file
             .recent_repairs(now)
-            .any(|it| now.abs_diff(it.began) < backoff)
+            .any(|it| now.abs_diff(it.started_at) < backoff)
         {
             let text = format!("the previous repair was less than {backoff:.0?} ago");
-            return Err(HealError::Waiting(text));
+            return Err(RepairError::Waiting(text));
         }
         Ok(())
     }
 
     /// Checks that the peers that run this member's version form a majority.
-    fn check_version(&self, file: &MemberFile, peers: &dyn Peers) -> Result<(), HealError> {
+    fn check_version(&self, file: &MemberFile, peers: &dyn Peers) -> Result<(), RepairError> {
         let (mut same, mut unreachable) = (Vec::new(), Vec::new());
         for peer in file.others() {
             match file.peer_info(peers, peer) {
                 Ok(peer_info) => {
                     same.extend((peer_info.version == self.version).then_some(peer.id))
                 }
-                Err(HealError::Waiting(_)) => unreachable.push(peer.id),
+                Err(RepairError::Waiting(_)) => unreachable.push(peer.id),
                 Err(error) => return Err(error),
             }
         }
@@ -195,9 +195,9 @@ impl Healing {
             .members
             .has_quorum(|id| same.contains(&id) || unreachable.contains(&id))
         {
-            Err(HealError::Waiting("no majority is reachable".into()))
+            Err(RepairError::Waiting("no majority is reachable".into()))
         } else {
-            Err(HealError::OtherVersion(self.version.clone()))
+            Err(RepairError::VersionMismatch(self.version.clone()))
         }
     }
 
@@ -231,7 +231,7 @@ impl Healing {
         file: &MemberFile,
         old_data: &Path,
         peers: &dyn Peers,
-    ) -> Result<(), HealError> {
+    ) -> Result<(), RepairError> {
         let (free, old) = (self.disk.free_bytes(&self.log_dir), self.bytes_in(old_data));
         let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
         let current = is_too_small.then(|| self.with_current_members(file, peers));
@@ -266,7 +266,7 @@ impl Healing {
     }
 }
 
-fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> HealError {
+fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> RepairError {
     let path = path.to_owned();
-    |source| HealError::NotMoved { path, source }
+    |source| RepairError::NotMoved { path, source }
 }

@@ -5,7 +5,7 @@
 
 use little_raft_core::{Member, Membership, ReplicaId};
 
-use super::{HealError, Healing, MemberFile, Peers};
+use super::{MemberFile, Peers, RepairError, Repairer};
 use crate::peer::PeerReply;
 
 /// The id of a peer of which only the address is known.
@@ -13,15 +13,15 @@ const UNKNOWN: ReplicaId = ReplicaId(0);
 /// The maximum number of peers that one search queries.
 const PEERS_MAX: usize = 256;
 
-impl Healing {
+impl Repairer {
     /// Calls `attempt` for each full member that responds, until it succeeds or fails permanently.
     /// Otherwise, the error lists the reason for each member.
     pub(super) fn try_each(
         &self,
         file: &MemberFile,
         peers: &dyn Peers,
-        mut attempt: impl FnMut(&Member, PeerReply) -> Result<(), HealError>,
-    ) -> Result<(), HealError> {
+        mut attempt: impl FnMut(&Member, PeerReply) -> Result<(), RepairError>,
+    ) -> Result<(), RepairError> {
         let lacks_self =
             |members: &[Member]| members.iter().all(|it| it.id != file.identity.replica);
         let mut reasons = Vec::new();
@@ -35,19 +35,21 @@ impl Healing {
                         .is_some_and(|it| lacks_self(&it.members))
                 {
                     self.remove_outer_copy();
-                    return Err(HealError::Removed);
+                    return Err(RepairError::Removed);
                 }
                 attempt(&peer, reply)
             });
             match outcome {
-                Err(HealError::Waiting(why)) => reasons.push(format!("member {}: {why}", peer.id)),
+                Err(RepairError::Waiting(why)) => {
+                    reasons.push(format!("member {}: {why}", peer.id))
+                }
                 outcome => return outcome,
             }
         }
         if reasons.is_empty() {
-            return Err(HealError::Alone);
+            return Err(RepairError::Alone);
         }
-        Err(HealError::Waiting(reasons.join("; ")))
+        Err(RepairError::Waiting(reasons.join("; ")))
     }
 
     /// Returns the member file with the committed membership, if any peer can provide that.
@@ -71,7 +73,7 @@ impl Healing {
         &self,
         file: &MemberFile,
         peers: &dyn Peers,
-    ) -> impl Iterator<Item = (Member, Result<PeerReply, HealError>)> {
+    ) -> impl Iterator<Item = (Member, Result<PeerReply, RepairError>)> {
         let mut known: Vec<Member> = file.others().cloned().collect();
         known.sort_by_key(|peer| peer.witness);
         for address in &self.addresses {
@@ -102,13 +104,13 @@ impl MemberFile {
         &self,
         peers: &dyn Peers,
         peer: &Member,
-    ) -> Result<PeerReply, HealError> {
+    ) -> Result<PeerReply, RepairError> {
         let peer_info = peers.peer_info(peer)?;
         let instances = peer_info.instance.zip(self.members.instance);
         if peer_info.cluster != self.identity.cluster
             || instances.is_some_and(|(theirs, own)| theirs != own)
         {
-            return Err(HealError::Waiting("it belongs to another cluster".into()));
+            return Err(RepairError::Waiting("it belongs to another cluster".into()));
         }
         Ok(peer_info)
     }

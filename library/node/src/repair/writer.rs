@@ -8,12 +8,12 @@ use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
-use super::{DAMAGED, DUPLICATE, Healing};
+use super::{CORRUPT_DATA, DUPLICATE, Repairer};
 use crate::status::SharedStatus;
 
 /// The writer of a running member's member file.
 pub struct MemberFileWriter {
-    pub(crate) healing: Healing,
+    pub(crate) repairer: Repairer,
     pub(crate) identity: Identity,
     pub(crate) file: Option<MemberFile>,
     /// The membership of the last update, unless that has failed.
@@ -23,10 +23,10 @@ pub struct MemberFileWriter {
 
 impl MemberFileWriter {
     /// Creates a writer from the member file that was read at startup.
-    pub fn new(healing: Healing, identity: Identity, file: Option<MemberFile>) -> Self {
+    pub fn new(repairer: Repairer, identity: Identity, file: Option<MemberFile>) -> Self {
         let file = file.filter(|file| file.identity.replica == identity.replica);
         Self {
-            healing,
+            repairer,
             identity,
             file,
             written: None,
@@ -68,7 +68,7 @@ impl MemberFileWriter {
     pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
         let mut events = self.adopt(members, now);
         let file = self.file.iter();
-        let warnings = Vec::from_iter(file.flat_map(|file| self.healing.write_member_file(file)));
+        let warnings = Vec::from_iter(file.flat_map(|file| self.repairer.write_member_file(file)));
         let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
         if !had_failed {
             events.extend(warnings.into_iter().map(Event::Warning));
@@ -80,9 +80,9 @@ impl MemberFileWriter {
     /// and a duplicate cluster must not start again.
     fn stopped(&self, reason: &StopReason) {
         match reason {
-            StopReason::Removed => self.healing.remove_outer_copy(),
+            StopReason::Removed => self.repairer.remove_outer_copy(),
             StopReason::ClusterConflict { peer } => {
-                if let Err(error) = self.healing.write_marker(DUPLICATE, peer.0) {
+                if let Err(error) = self.repairer.write_marker(DUPLICATE, peer.0) {
                     tracing::warn!(%error, "cannot record that this cluster is a duplicate");
                 }
             }
@@ -113,7 +113,7 @@ impl MemberFileWriter {
         let mut file = MemberFile {
             identity: self.identity.clone(),
             members,
-            is_mounted: self.healing.is_mounted(),
+            is_mounted: self.repairer.is_mounted(),
             repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
         };
         if has_role {
@@ -127,9 +127,9 @@ impl MemberFileWriter {
     /// It may be the last copy of the former cluster's data. Returns a message for the operator.
     fn preserve_old_data(&self, now: Duration) -> io::Result<String> {
         let text = "this member now belongs to a new cluster, without the data of the former one";
-        let dir = &self.healing.log_dir;
+        let dir = &self.repairer.log_dir;
         let kept = dir.join(format!("former-cluster-{}", now.as_millis()));
-        match self.healing.disk.rename(&dir.join(DAMAGED), &kept) {
+        match self.repairer.disk.rename(&dir.join(CORRUPT_DATA), &kept) {
             Ok(()) => Ok(format!("{text}; its old data is in {}", kept.display())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(text.into()),
             Err(error) => Err(error),
@@ -137,13 +137,17 @@ impl MemberFileWriter {
     }
 
     fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {
-        let Some(repair) = file.repairs.last_mut().filter(|it| it.ended.is_none()) else {
+        let Some(repair) = file
+            .repairs
+            .last_mut()
+            .filter(|it| it.finished_at.is_none())
+        else {
             return Vec::new();
         };
-        repair.ended = Some(now);
-        let mut events = vec![Event::Healing(self.describe(repair))];
-        let old_data = self.healing.log_dir.join(DAMAGED);
-        if let Err(error) = self.healing.disk.remove_dir(&old_data) {
+        repair.finished_at = Some(now);
+        let mut events = vec![Event::Repair(self.describe(repair))];
+        let old_data = self.repairer.log_dir.join(CORRUPT_DATA);
+        if let Err(error) = self.repairer.disk.remove_dir(&old_data) {
             let text = format!("cannot delete {}: {error}", old_data.display());
             events.push(Event::Warning(text));
         }
@@ -151,10 +155,12 @@ impl MemberFileWriter {
     }
 
     fn describe(&self, record: &RepairRecord) -> Repair {
-        let mut repair = Repair::new(record.cause.clone(), UNIX_EPOCH + record.began);
-        repair.ended = record.ended.map(|ended| UNIX_EPOCH + ended);
+        let mut repair = Repair::new(record.cause.clone(), UNIX_EPOCH + record.started_at);
+        repair.finished_at = record
+            .finished_at
+            .map(|finished_at| UNIX_EPOCH + finished_at);
         let old_data = record.old_data.as_ref();
-        repair.old_data = old_data.map(|name| self.healing.log_dir.join(name));
+        repair.old_data = old_data.map(|name| self.repairer.log_dir.join(name));
         repair
     }
 }

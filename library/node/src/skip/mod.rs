@@ -50,7 +50,7 @@ pub enum SkipStep {
 
 struct Wait {
     agreement: Agreement,
-    began: Duration,
+    started_at: Duration,
     propose_at: Duration,
     warned_at: Duration,
 }
@@ -142,7 +142,7 @@ impl PoisonEntries {
         }
         // Retry the entry eventually, because the binary may have been fixed. If an operator has
         // just agreed to skip it, the `Failed` marker has been renamed and cannot be removed.
-        let is_over = now >= wait.began + RETRY_AFTER_TIMEOUTS * status.election_timeout;
+        let is_over = now >= wait.started_at + RETRY_AFTER_TIMEOUTS * status.election_timeout;
         if is_over
             && (marker.is_none()
                 || markers
@@ -159,7 +159,7 @@ impl Wait {
     fn new(entry: EntryId, now: Duration) -> Self {
         Self {
             agreement: Agreement::new(entry),
-            began: now,
+            started_at: now,
             propose_at: now,
             warned_at: now,
         }

@@ -250,8 +250,8 @@ impl SharedStatus {
     }
 
     /// Returns the time since the last contact with the cluster.
-    pub fn out_of_contact(&self) -> Duration {
-        self.lock().out_of_contact()
+    pub fn since_last_contact(&self) -> Duration {
+        self.lock().since_last_contact()
     }
 
     /// Records that the replica has no cluster yet.
@@ -376,7 +376,7 @@ impl Inner {
         if !matches!(self.phase, Phase::Running) {
             return;
         }
-        status.last = raft.last().index;
+        status.last_index = raft.last().index;
         status.durable = raft.durable();
         status.election_timeout = raft.election_timeout();
         status.committed = raft.committed();
@@ -415,7 +415,7 @@ impl Inner {
         status.revision += 1;
     }
 
-    fn out_of_contact(&self) -> Duration {
+    fn since_last_contact(&self) -> Duration {
         // The state that a repair produces is unrelated to any earlier contact.
         if self.contact > self.started_at && !matches!(self.phase, Phase::Repairing(..)) {
             Duration::from_nanos(clock::monotonic().saturating_sub(self.contact))
@@ -429,14 +429,14 @@ impl Inner {
     fn get(&self) -> Status {
         let applied = self.applier.applied.load(Ordering::Acquire);
         let mut status = Status {
-            last: self.status.last.max(applied),
+            last_index: self.status.last_index.max(applied),
             durable: self.status.durable.max(applied),
             committed: self.status.committed.max(applied),
             applied,
             time: from_unix_nanos(clock::monotonic().wrapping_add(self.time_ahead)),
             last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
-            out_of_contact: self.out_of_contact(),
-            flush: self.latency.flush(),
+            since_last_contact: self.since_last_contact(),
+            max_fsync_latency: self.latency.flush(),
             disconnected: self.connections.errors(&self.status.members),
             ..self.status.clone()
         };
@@ -444,7 +444,11 @@ impl Inner {
             Phase::Repairing(_, repair) => status.repair = Some(repair.clone()),
             Phase::Stopped(reason) => status.stopped = Some(reason.clone()),
             Phase::Running if status.leader.is_none() => {
-                for repair in status.repair.iter_mut().filter(|it| it.ended.is_none()) {
+                for repair in status
+                    .repair
+                    .iter_mut()
+                    .filter(|it| it.finished_at.is_none())
+                {
                     repair.waiting = Some("no leader is known".into());
                 }
             }
@@ -474,7 +478,10 @@ mod tests {
     #[test]
     fn applied_entries_are_reported_as_committed() {
         let status = shared(5).get();
-        assert_eq!([status.last, status.durable, status.committed], [5; 3]);
+        assert_eq!(
+            [status.last_index, status.durable, status.committed],
+            [5; 3]
+        );
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub struct Status {
     /// The current leader, if known.
     pub leader: Option<ReplicaId>,
     /// The index of the last entry in the log.
-    pub last: u64,
+    pub last_index: u64,
     /// The index of the last entry that this replica has synced to disk.
     pub durable: u64,
     /// The highest index that is known to be committed.
@@ -78,9 +78,9 @@ pub struct Status {
     /// The time since this replica was last in contact with the leader. On the leader, this is the
     /// time since its last contact with a majority. The value is [`Duration::MAX`] if there has
     /// been no contact since startup.
-    pub out_of_contact: Duration,
+    pub since_last_contact: Duration,
     /// The maximum fsync latency of the log during the last one to two minutes.
-    pub flush: Duration,
+    pub max_fsync_latency: Duration,
     /// The members to which the TCP transport has no connection, each with the last error.
     #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
@@ -174,7 +174,7 @@ impl Status {
             state: State::Follower,
             term: 0,
             leader: None,
-            last: 0,
+            last_index: 0,
             durable: 0,
             committed: 0,
             applied: 0,
@@ -187,8 +187,8 @@ impl Status {
             timing,
             cluster_timing: None,
             followers: Vec::new(),
-            out_of_contact: Duration::MAX,
-            flush: Duration::ZERO,
+            since_last_contact: Duration::MAX,
+            max_fsync_latency: Duration::ZERO,
             election_timeout: timing.election,
             disconnected: BTreeMap::new(),
             rejected: None,

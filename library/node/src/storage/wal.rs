@@ -4,7 +4,7 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft_core::{Entry, Identity, Membership, Position, Restored, SnapshotMeta, Write};
+use little_raft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
 use little_raft_engine::error::StorageError;
 use little_raft_engine::storage::{
     LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
@@ -203,12 +203,12 @@ impl Storage for WalStorage {
 /// in the newest snapshot is also returned.
 fn newest(
     snapshots: &SnapshotStore,
-    log_base: Position,
+    log_base: LogId,
 ) -> Result<(Option<SnapshotMeta>, Option<Corruption>), StorageError> {
     // Do not require the snapshot to cover the compacted part of the log here. Startup checks that
     // later, because a durable state machine may not need a snapshot.
     let found = snapshots
-        .newest(Position::default())
+        .newest(LogId::default())
         .map_err(snapshot_failed)?;
     for corruption in &found.corrupt {
         tracing::error!(%corruption, "skipping corrupt snapshot");
@@ -232,8 +232,8 @@ fn newest(
 struct WalReader(Reader);
 
 impl LogReader for WalReader {
-    fn entries(&self, first: u64, last: u64, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        let read = self.0.read(first, last, bytes_max);
+    fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        let read = self.0.read(first, last, max_bytes);
         read.map_err(|error| match error {
             ReadError::Compacted { .. } => StorageError::Compacted(error.to_string().into()),
             ReadError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
@@ -275,7 +275,7 @@ impl SnapshotFiles for WalSnapshots {
         })
     }
 
-    fn open(&self, position: Position) -> Result<Box<dyn SnapshotStream>, StorageError> {
+    fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError> {
         match (self.store.at(position), &self.corruption) {
             // The requested snapshot was deleted when newer snapshots were saved, but the newer
             // snapshots are corrupt.
@@ -290,13 +290,13 @@ impl SnapshotFiles for WalSnapshots {
         }
     }
 
-    fn positions(&self) -> Vec<Position> {
+    fn positions(&self) -> Vec<LogId> {
         // An error from listing the directory can be ignored here, because the next attempt to save
         // a snapshot will fail and report the error.
         self.store.list().unwrap_or_default()
     }
 
-    fn remove_to(&self, index: u64) -> Result<(), StorageError> {
+    fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
         let listed = self.store.list().map_err(snapshot_failed)?.into_iter();
         let mut old = listed.filter(|position| position.index <= index);
         old.try_for_each(|position| self.store.remove(position))
@@ -332,8 +332,8 @@ impl SnapshotSink for WalSink {
 pub fn open_failed(error: OpenError) -> StorageError {
     match error {
         OpenError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
-        OpenError::OtherInitialMembers { .. } | OpenError::Joined { .. } => {
-            StorageError::OtherInitialMembers(error.to_string().into())
+        OpenError::InitialMembersMismatch { .. } | OpenError::Joined { .. } => {
+            StorageError::InitialMembersMismatch(error.to_string().into())
         }
         _ => StorageError::fatal(error),
     }

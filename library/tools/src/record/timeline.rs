@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use little_raft_core::{Input, Now, RaftEvent, ReplicaId};
+use little_raft_engine::event::Event;
 use thiserror::Error;
 
 use super::playback::Record;
 use super::player::{ReplayDiverged, Step};
-use little_raft_engine::event::Event;
 
 /// A timestamped event of a replica.
 #[derive(Clone, Debug)]
@@ -93,14 +93,14 @@ impl EventLog {
                 self.slow = config.timing.election.as_nanos() as u64 / 2;
                 self.writing.clear();
             }
-            Step::Input(Input::Flushed(write)) => {
+            Step::Input(Input::Synced(write)) => {
                 let later = self.writing.split_off(&(write + 1));
                 let flushed = std::mem::replace(&mut self.writing, later);
                 let started_at = flushed.into_values().next();
                 let took =
                     started_at.map_or(0, |started_at| now.monotonic.saturating_sub(started_at));
                 if took >= self.slow {
-                    self.emit(now, Event::Flushed(Duration::from_nanos(took)));
+                    self.emit(now, Event::Synced(Duration::from_nanos(took)));
                 }
             }
             Step::Input(_) => {}
@@ -109,7 +109,7 @@ impl EventLog {
                 self.writing
                     .extend(write.map(|write| (write.number, now.monotonic)));
                 for event in &outputs.events {
-                    if !matches!(event, RaftEvent::Matches(_)) {
+                    if !matches!(event, RaftEvent::FollowerMatched(_)) {
                         self.emit(now, Event::Raft(event.clone()));
                     }
                 }

@@ -10,13 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::{Codec, Position, SnapshotMeta};
-
-pub use reader::SnapshotReader;
+use little_raft_core::{Codec, LogId, SnapshotMeta};
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::Corruption;
+pub use reader::SnapshotReader;
 
 const MAGIC: &[u8; 8] = b"LRSNAPS\n";
 const END_MAGIC: u32 = 0x444e_4552;
@@ -41,7 +40,7 @@ pub enum SnapshotError {
         "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}; move it out \
          of this directory and retry", file.display()
     )]
-    OtherDirectory {
+    DirectoryMismatch {
         /// The file.
         file: PathBuf,
         /// The id of the data directory that the snapshot belongs to.
@@ -58,7 +57,7 @@ pub enum SnapshotError {
         /// The corruption in the newest snapshot.
         corruption: Corruption,
         /// The position after which the log begins.
-        log_base: Position,
+        log_base: LogId,
     },
     /// No snapshot covers all of the entries that were compacted from the log.
     #[error("no snapshot in {} covers the entries missing from the log, which begins after {log_base}", dir.display())]
@@ -66,7 +65,7 @@ pub enum SnapshotError {
         /// The snapshots' directory.
         dir: PathBuf,
         /// The position after which the log begins.
-        log_base: Position,
+        log_base: LogId,
     },
     /// A file could not be read or written.
     #[error("{} could not be read or written: {source}; check the disk", file.display())]
@@ -118,7 +117,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// Returns [`SnapshotError::OtherDirectory`] if a snapshot was created in another data
+    /// Returns [`SnapshotError::DirectoryMismatch`] if a snapshot was created in another data
     /// directory, and another error if I/O fails.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Result<Self, SnapshotError> {
         let failed = |error| SnapshotError::io(dir, error);
@@ -155,7 +154,7 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn list(&self) -> Result<Vec<Position>, SnapshotError> {
+    pub fn list(&self) -> Result<Vec<LogId>, SnapshotError> {
         let names = match self.disk.list(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             other => other.map_err(|error| SnapshotError::io(&self.dir, error))?,
@@ -173,7 +172,7 @@ impl SnapshotStore {
     ///
     /// Returns [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such
     /// snapshot, and another error if I/O fails.
-    pub fn newest(&self, log_base: Position) -> Result<NewestSnapshot, SnapshotError> {
+    pub fn newest(&self, log_base: LogId) -> Result<NewestSnapshot, SnapshotError> {
         let mut corrupt = Vec::new();
         for position in self.list()?.into_iter().rev() {
             if position.index < log_base.index {
@@ -209,7 +208,7 @@ impl SnapshotStore {
     ///
     /// Returns [`SnapshotError::Missing`] if it does not exist, [`SnapshotError::Unusable`] if it
     /// is corrupt, and another error if I/O fails.
-    pub fn at(&self, position: Position) -> Result<SnapshotReader, SnapshotError> {
+    pub fn at(&self, position: LogId) -> Result<SnapshotReader, SnapshotError> {
         let (dir, log_base) = (self.dir.clone(), position);
         if !self.list()?.contains(&position) {
             return Err(SnapshotError::Missing { dir, log_base });
@@ -229,17 +228,14 @@ impl SnapshotStore {
         }
     }
 
-    fn read(
-        &self,
-        position: Position,
-    ) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
+    fn read(&self, position: LogId) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
         let path = self.dir.join(name(position));
         SnapshotReader::open(&*self.disk, &path, self.directory_id)
     }
 
     fn open_checked(
         &self,
-        position: Position,
+        position: LogId,
     ) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
         let mut reader = match self.read(position)? {
             Ok(reader) => reader,
@@ -306,7 +302,7 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn remove(&self, position: Position) -> Result<(), SnapshotError> {
+    pub fn remove(&self, position: LogId) -> Result<(), SnapshotError> {
         let path = self.dir.join(name(position));
         match self.disk.remove(&path) {
             // Two writers that finish concurrently may remove the same snapshot.
@@ -319,7 +315,7 @@ impl SnapshotStore {
 
     /// Removes the snapshot that is known to be corrupt if the one at `finished` supersedes it, so
     /// that an older intact snapshot is kept instead.
-    fn remove_corrupt(&self, finished: Position) -> Result<(), SnapshotError> {
+    fn remove_corrupt(&self, finished: LogId) -> Result<(), SnapshotError> {
         let corrupt = self.corrupt.swap(0, Ordering::Relaxed);
         if corrupt == 0 || corrupt >= finished.index {
             return Ok(());
@@ -340,14 +336,14 @@ impl SnapshotStore {
     }
 }
 
-fn name(position: Position) -> String {
+fn name(position: LogId) -> String {
     format!("{:016x}-{:016x}.snapshot", position.index, position.term)
 }
 
-fn parse_name(text: &str) -> Option<Position> {
+fn parse_name(text: &str) -> Option<LogId> {
     let (index, term) = text.strip_suffix(".snapshot")?.split_once('-')?;
     let number = |digits| u64::from_str_radix(digits, 16).ok();
-    let position = Position::new(number(index)?, number(term)?);
+    let position = LogId::new(number(index)?, number(term)?);
     (name(position) == text).then_some(position)
 }
 

@@ -79,7 +79,7 @@ impl SnapshotReader {
         };
         if recorded != directory_id {
             let (file, given) = (path.to_path_buf(), directory_id);
-            return Err(SnapshotError::OtherDirectory {
+            return Err(SnapshotError::DirectoryMismatch {
                 file,
                 recorded,
                 given,
@@ -121,16 +121,16 @@ impl SnapshotReader {
         self.length
     }
 
-    /// Returns at most `bytes_max` bytes of content, starting at `offset`. The last chunk ends at
+    /// Returns at most `max_bytes` bytes of content, starting at `offset`. The last chunk ends at
     /// [`SnapshotReader::length`]. If chunks are read in order, reading the last one fails if the
     /// content is corrupt.
     ///
     /// # Errors
     ///
     /// Fails on an I/O error or a checksum mismatch.
-    pub fn chunk(&mut self, offset: u64, bytes_max: usize) -> io::Result<Bytes> {
+    pub fn chunk(&mut self, offset: u64, max_bytes: usize) -> io::Result<Bytes> {
         let left = self.length.saturating_sub(offset);
-        let mut bytes = vec![0; (bytes_max as u64).min(left) as usize];
+        let mut bytes = vec![0; (max_bytes as u64).min(left) as usize];
         if offset == 0 {
             self.rewind();
         }

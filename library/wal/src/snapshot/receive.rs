@@ -3,7 +3,7 @@
 
 use std::io;
 
-use little_raft_core::{Position, SnapshotMeta};
+use little_raft_core::{LogId, SnapshotMeta};
 
 use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
 
@@ -25,7 +25,7 @@ impl SnapshotStore {
         base: &SnapshotMeta,
         content: &str,
     ) -> Result<SnapshotWriter, SnapshotError> {
-        let Position { index, term } = base.position;
+        let LogId { index, term } = base.position;
         let part = format!("{index:016x}-{term:016x}-{content}{PART}");
         self.remove_parts(|name| name != part)?;
         let path = self.dir.join(part);

@@ -1,9 +1,8 @@
 //! Tests with power loss at every byte, killed processes, and corruption of every byte.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
+use std::{io, thread};
 
 use little_raft_core::{Restored, Write};
 
@@ -156,7 +155,7 @@ fn rot(
                         path.display()
                     );
                 }
-                Err(OpenError::Corrupt(_) | OpenError::OtherFormat { .. }) => rejected += 1,
+                Err(OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }) => rejected += 1,
                 Err(other) => panic!("byte {at} of {}: {other}", path.display()),
             }
         }

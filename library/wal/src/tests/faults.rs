@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Entry, HardState, Member, Position, ReplicaId, Vote, Write};
+use little_raft_core::{Entry, HardState, LogId, Member, ReplicaId, Vote, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
@@ -342,11 +342,17 @@ fn mismatched_identity_is_rejected() {
     let mut other = bootstrap();
     other.cluster = 1;
     let error = rejected(&other);
-    assert!(matches!(error, OpenError::OtherCluster { .. }), "{error}");
+    assert!(
+        matches!(error, OpenError::ClusterMismatch { .. }),
+        "{error}"
+    );
     other = bootstrap();
     other.replica = ReplicaId(1);
     let error = rejected(&other);
-    assert!(matches!(error, OpenError::OtherReplica { .. }), "{error}");
+    assert!(
+        matches!(error, OpenError::ReplicaMismatch { .. }),
+        "{error}"
+    );
     other = bootstrap();
     other.initial_members.push(Member::voter(3, "c:3"));
     let error = rejected(&other);
@@ -539,7 +545,7 @@ fn append_beyond_the_limit_is_rejected_without_writing() {
     let payload = vec![5; 32 << 20];
     let first = entry(1, 1, &payload);
     let entries = (1..=32).map(|index| Entry {
-        position: Position::new(index, 1),
+        position: LogId::new(index, 1),
         ..first.clone()
     });
     let large = Write {
@@ -614,7 +620,7 @@ fn base_stored_early_changes_nothing_else() {
     wal.append(&[&large, &write_with_base(50, 1)])
         .expect_err("disk should be full");
     let after = restored();
-    assert_eq!(after.base.position, Position::new(50, 1));
+    assert_eq!(after.base.position, LogId::new(50, 1));
     assert_eq!(after.hard_state, before.hard_state);
     assert_eq!(after.last, before.last);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use little_raft_core::{
-    Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, SnapshotMeta,
+    Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, SnapshotMeta,
     Vote, Write,
 };
 
@@ -36,7 +36,7 @@ pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, RecoveredLog), OpenErro
 
 pub(super) fn entry(index: u64, term: u64, payload: &[u8]) -> Entry {
     Entry {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         proposal: 0,
         kind: EntryKind::Command,
         time: index * 1000,
@@ -65,7 +65,7 @@ pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
 
 pub(super) fn write_with_base(index: u64, term: u64) -> Write {
     let base = SnapshotMeta {
-        position: Position::new(index, term),
+        position: LogId::new(index, term),
         membership: Membership::initial([Member::voter(2, "b:2")]),
         ..SnapshotMeta::default()
     };

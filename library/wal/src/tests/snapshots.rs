@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft_core::{Position, SnapshotMeta};
+use little_raft_core::{LogId, SnapshotMeta};
 
 use super::disk::TestDisk;
 use super::harness::write_with_base;
@@ -51,10 +51,10 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
     for index in [10, 20, 30] {
         save(&store, index, &content(index)).expect("saves");
     }
-    let positions = [Position::new(20, 1), Position::new(30, 1)];
+    let positions = [LogId::new(20, 1), LogId::new(30, 1)];
     assert_eq!(store.list().expect("lists"), positions);
     let newest = store
-        .newest(Position::new(20, 1))
+        .newest(LogId::new(20, 1))
         .expect("snapshot should be intact");
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
     assert_eq!(*snapshot.base(), base(30));
@@ -79,7 +79,7 @@ fn p43_snapshot_is_atomic_under_power_loss_at_every_byte() {
         let saved = save(&store(&disk), 20, &short(20)).is_ok();
         for image in [disk.after_power_cut(), disk.after_kill()] {
             let newest = store(&image)
-                .newest(Position::new(10, 1))
+                .newest(LogId::new(10, 1))
                 .expect("snapshot should be intact");
             assert!(newest.corrupt.is_empty(), "power loss at {at}");
             let mut snapshot = newest.snapshot.expect("snapshot should exist");
@@ -117,13 +117,13 @@ fn corrupt_snapshot_falls_back_to_the_older_one() {
         rotten[at] ^= 0x55;
         disk.set_bytes(&path, rotten);
         let store = open(&disk, DIRECTORY_ID).unwrap_or_else(|error| panic!("byte {at}: {error}"));
-        let newest = store.newest(Position::new(10, 1));
+        let newest = store.newest(LogId::new(10, 1));
         let newest = newest.expect("older snapshot should be usable");
         assert_eq!(newest.corrupt.len(), 1, "byte {at}");
         let snapshot = newest.snapshot.expect("snapshot should exist");
         assert_eq!(snapshot.base().position.index, 10);
         // Here the log starts after the older snapshot, so neither is usable.
-        match store.newest(Position::new(11, 1)) {
+        match store.newest(LogId::new(11, 1)) {
             Err(SnapshotError::Unusable { .. }) => {}
             other => panic!("byte {at}: {:?}", other.map(|newest| newest.corrupt)),
         }
@@ -152,13 +152,13 @@ fn p43_missing_snapshot_is_reported() {
     let store = store(&disk);
     assert!(
         store
-            .newest(Position::default())
+            .newest(LogId::default())
             .expect("uncompacted log should need no snapshot")
             .snapshot
             .is_none()
     );
     let error = store
-        .newest(Position::new(9, 2))
+        .newest(LogId::new(9, 2))
         .map(|_| ())
         .expect_err("compacted log should need a snapshot");
     assert!(error.to_string().contains("9@2"), "{error}");
@@ -202,7 +202,7 @@ fn partial_snapshot_is_resumed_by_the_next_writer() {
     let (writer, _) = arrived(&disk, "a");
     writer.finish().expect("finishes");
     let newest = store(&disk)
-        .newest(Position::new(20, 1))
+        .newest(LogId::new(20, 1))
         .expect("snapshot should be intact");
     let mut read = Vec::new();
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
@@ -222,7 +222,7 @@ fn different_content_or_base_restarts_the_transfer() {
     writer.write(b"of b").expect("stores");
     drop(writer);
     let other = SnapshotMeta {
-        position: Position::new(20, 1),
+        position: LogId::new(20, 1),
         ..SnapshotMeta::default()
     };
     let writer = store(&disk).receive(&other, "b").expect("begins");
@@ -275,7 +275,7 @@ fn snapshot_from_another_directory_is_rejected_and_kept() {
         }
         assert_eq!(disk.paths().len(), 2, "no snapshot should be deleted");
         disk.remove(&foreign).expect("snapshot should exist");
-        let newest = open(&disk, 0xa).expect("opens").newest(Position::default());
+        let newest = open(&disk, 0xa).expect("opens").newest(LogId::default());
         let snapshot = newest
             .expect("snapshot should be intact")
             .snapshot
@@ -299,7 +299,7 @@ fn partial_snapshot_from_another_directory_is_not_resumed() {
 fn snapshot_is_seekable_and_verified_on_a_full_read() {
     let disk = Arc::new(TestDisk::default());
     save(&store(&disk), 10, &short(10)).expect("saves");
-    let open = || store(&disk).at(Position::new(10, 1)).expect("opens");
+    let open = || store(&disk).at(LogId::new(10, 1)).expect("opens");
     let mut reader = open();
     for at in [89, 0, 40, 90] {
         reader
@@ -337,7 +337,7 @@ fn removing_a_snapshot_twice_succeeds() {
     save(&store, 10, &short(10)).expect("saves");
     for _ in 0..2 {
         store
-            .remove(Position::new(10, 1))
+            .remove(LogId::new(10, 1))
             .expect("removal should succeed");
     }
 }

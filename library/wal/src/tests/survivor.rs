@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::{
-    Codec, Entry, EntryKind, HardState, Member, Membership, Position, ReplicaId, Restored, Vote,
-    Write,
+    Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Vote, Write,
 };
 
 use super::disk::TestDisk;
@@ -31,7 +30,7 @@ fn history() -> Vec<Write> {
 fn alone() -> Write {
     let payload = Membership::initial([Member::voter(2, "b:2")]).to_bytes();
     let entry = Entry {
-        position: Position::new(13, 9),
+        position: LogId::new(13, 9),
         proposal: 0,
         kind: EntryKind::Membership,
         time: 99_000,
@@ -301,8 +300,8 @@ fn recovered_replica_can_be_recovered_again() {
     let mut again = rewrite();
     again.cluster = 0xc3;
     let entries = Arc::make_mut(&mut again.write.entries);
-    entries[0].position = Position::new(18, 11);
-    entries[1].position = Position::new(19, 11);
+    entries[0].position = LogId::new(18, 11);
+    entries[1].position = LogId::new(19, 11);
     again.write.hard_state.term = 11;
     let expected = again.write.clone();
     survivor(&disk)
@@ -327,7 +326,10 @@ fn corrupt_newer_or_foreign_plan_is_rejected() {
         image.set_bytes(&path, rotten);
         let error = open(&image).map(drop).expect_err("plan should be rejected");
         assert!(
-            matches!(error, OpenError::Corrupt(_) | OpenError::OtherFormat { .. }),
+            matches!(
+                error,
+                OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }
+            ),
             "byte {at}: {error}"
         );
         let error = read(&image).map(drop).expect_err("plan should be rejected");

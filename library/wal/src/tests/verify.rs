@@ -4,7 +4,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Position, SnapshotMeta, Write};
+use little_raft_core::{LogId, SnapshotMeta, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
@@ -147,7 +147,7 @@ fn new_snapshot_displaces_a_corrupt_one_instead_of_an_intact_one() {
     for from_end in [1, 30] {
         let disk = Arc::new(TestDisk::default());
         let store = SnapshotStore::open(disk.clone(), Path::new(DIR), 1).expect("opens");
-        let [first, second, third] = [1, 2, 3].map(|index| Position::new(index, 1));
+        let [first, second, third] = [1, 2, 3].map(|index| LogId::new(index, 1));
         let save = |position| {
             let base = SnapshotMeta {
                 position,

@@ -67,8 +67,8 @@ impl ReplicaMetrics {
             Event::Stage(stage, time) => {
                 self.stages[*stage as usize].observe(time.as_secs_f64());
             }
-            Event::Healing(repair) => self.set_repair(repair),
-            Event::Raft(RaftEvent::Campaigns(cause)) => {
+            Event::Repair(repair) => self.set_repair(repair),
+            Event::Raft(RaftEvent::ElectionStarted(cause)) => {
                 let cause = match cause {
                     Campaign::Transfer(_) => "transfer",
                     Campaign::Crash(_) => "crash",
@@ -84,16 +84,16 @@ impl ReplicaMetrics {
     /// repair emits no events.
     pub fn set_status(&self, status: &Status) {
         match &status.repair {
-            Some(repair) if repair.ended.is_none() => self.set_repair(repair),
+            Some(repair) if repair.finished_at.is_none() => self.set_repair(repair),
             _ => self.is_healing.set(0),
         }
     }
 
     fn set_repair(&self, repair: &Repair) {
-        self.is_healing.set(repair.ended.is_none().into());
-        let began = repair.began.duration_since(std::time::UNIX_EPOCH);
+        self.is_healing.set(repair.finished_at.is_none().into());
+        let started_at = repair.started_at.duration_since(std::time::UNIX_EPOCH);
         self.last_repair
-            .set(signed(began.unwrap_or_default().as_secs()));
+            .set(signed(started_at.unwrap_or_default().as_secs()));
     }
 
     /// Updates the archive metrics.

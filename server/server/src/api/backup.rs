@@ -128,7 +128,7 @@ impl Write for ChunkWriter<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use little_raft::raw::{DurableStateMachine, LibraryState, Position};
+    use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
     use little_raft_api::etcdserverpb::PutRequest;
     use tokio::sync::Semaphore;
     use tonic::codegen::tokio_stream::StreamExt;
@@ -145,7 +145,7 @@ mod tests {
             value: vec![b'x'; 2 * CHUNKS_AHEAD * CHUNK_BYTES].into(),
             ..PutRequest::default()
         }));
-        let position = Position::new(1, 1);
+        let position = LogId::new(1, 1);
         let stored = store.execute(position, 0, &put);
         stored.expect("put should succeed");
         let committed = store.commit(position, &LibraryState::default());

@@ -14,8 +14,7 @@ use super::Api;
 use super::members::PeerUrl;
 use crate::command::MemberAttributes;
 use crate::command::command::Kind;
-use crate::config;
-use crate::status;
+use crate::{config, status};
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -100,7 +99,7 @@ impl Cluster for Api {
             return Err(status::not_a_learner());
         }
         // As in etcd, a lagging learner is rejected instead of awaited.
-        let change = MemberChange::new().promote(id).once_committed();
+        let change = MemberChange::new().promote(id).no_wait_for_promotion();
         self.node.change_members(change).await?;
         Ok(Response::new(MemberPromoteResponse {
             header: self.header_of_members(),
@@ -150,7 +149,9 @@ impl Api {
             NewMemberRole::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
         };
         self.reset_attributes(id, name).await?;
-        self.node.change_members(change.once_committed()).await?;
+        self.node
+            .change_members(change.no_wait_for_promotion())
+            .await?;
         tracing::info!(%id, peer = peer.url, "added member");
         let members = self.members();
         let added = members.iter().find(|member| member.id == id.0);

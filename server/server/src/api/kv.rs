@@ -81,7 +81,7 @@ impl Kv for Api {
         }
         // Only one chunk is in memory at a time, but the chunk's last key-value pair can be as
         // large as the maximum message size.
-        let chunk_bytes = store::CHUNK_BYTES + self.message_bytes_max;
+        let chunk_bytes = store::CHUNK_BYTES + self.max_message_bytes;
         let permit = connection
             .unread
             .take(chunk_bytes as u64)

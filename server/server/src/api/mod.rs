@@ -59,10 +59,6 @@ use little_raft_archive::Archiver;
 use tokio::sync::Semaphore;
 use tonic::{Request, Status};
 
-pub use backup::BACKUPS_MAX;
-pub use termination::Terminator;
-pub use tokens::{Jwt, JwtError, Simple, Tokens};
-
 use crate::command::MemberAttributes;
 use crate::config::Access;
 use crate::metrics::Metrics;
@@ -73,6 +69,9 @@ use crate::traces::Traces;
 use crate::views::Views;
 use crate::watch::Hub;
 use crate::work::WorkQueues;
+pub use backup::BACKUPS_MAX;
+pub use termination::Terminator;
+pub use tokens::{Jwt, JwtError, Simple, Tokens};
 
 /// The state shared by all request handlers.
 pub struct Api {
@@ -107,7 +106,7 @@ pub struct Api {
     /// The size of the last write if it exceeded the quota, otherwise 0.
     pub rejected_bytes: AtomicU64,
     /// The maximum message size in bytes.
-    pub message_bytes_max: usize,
+    pub max_message_bytes: usize,
     /// The maximum number of operations in a transaction.
     pub txn_ops_max: usize,
     /// The configured access restrictions.
@@ -144,7 +143,7 @@ impl Api {
         let views = views::ViewsService::new(&self.views, Some(self.reader.clone()));
         let services = services::Services::new(api())
             // The client port and the JSON gateway reject larger messages.
-            .with(KvServer::from_arc(api()).max_decoding_message_size(self.message_bytes_max))
+            .with(KvServer::from_arc(api()).max_decoding_message_size(self.max_message_bytes))
             .with(AuthServer::from_arc(api()))
             .with(ClusterServer::from_arc(api()))
             .with(ElectionServer::new(election::Elections(api())))

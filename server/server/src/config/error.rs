@@ -44,7 +44,7 @@ pub enum ConfigError {
         "--listen-peer-urls has {listens:?}, but another peer URL is {other:?}; either all peer \
          URLs must use https:// or none"
     )]
-    OtherScheme {
+    SchemeMismatch {
         /// The URL in --listen-peer-urls.
         listens: String,
         /// The listen URL or member URL with a different scheme.
@@ -97,7 +97,7 @@ pub enum ConfigError {
         "--initial-cluster has {name}={in_cluster}, but --initial-advertise-peer-urls is \
          {advertised}; both must resolve to the same address and port"
     )]
-    OtherPeerUrl {
+    PeerUrlMismatch {
         /// This member's name.
         name: String,
         /// The URL in --initial-cluster.
@@ -163,7 +163,7 @@ pub enum ConfigError {
         "--witness is set, but --initial-witnesses does not list {name:?}; add this name to \
          --initial-witnesses on all initial members, or remove --witness"
     )]
-    NoWitness {
+    NotAWitness {
         /// This member's name.
         name: String,
     },

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
-use little_raft::config::HealingOptions;
+use little_raft::config::RepairOptions;
 use little_raft::error::StartError;
 use little_raft::storage::Identity;
 use little_raft_cli::times::seconds;
@@ -14,7 +14,7 @@ use crate::data_dir::log_dir;
 
 /// Self-healing flags.
 #[derive(Args, Clone, Debug)]
-pub struct HealingArgs {
+pub struct RepairArgs {
     /// Automatically restore corrupt or lost data from the other members.
     #[arg(
         long,
@@ -39,10 +39,10 @@ pub struct HealingArgs {
     pub wait_for_all_initial_members: bool,
 }
 
-impl HealingArgs {
+impl RepairArgs {
     /// Converts the flags to the library's options.
-    pub(super) fn options(&self) -> HealingOptions {
-        let mut options = HealingOptions::default();
+    pub(super) fn options(&self) -> RepairOptions {
+        let mut options = RepairOptions::default();
         options.enabled = self.self_healing;
         options.repairs_per_day = self.repairs_per_day;
         options.scrub_interval = self.scrub_interval().unwrap_or(Duration::MAX);

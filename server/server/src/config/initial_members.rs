@@ -129,7 +129,7 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
         }
         // The ID is derived from `--initial-cluster`, which is the same on all members.
         if member.name == args.name && !is_same_endpoint(&member.peer_address, own_address) {
-            return Err(ConfigError::OtherPeerUrl {
+            return Err(ConfigError::PeerUrlMismatch {
                 name: member.name,
                 in_cluster: member.peer_url,
                 advertised: own_url.into(),

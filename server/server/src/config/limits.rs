@@ -18,8 +18,8 @@ const TRANSPORT_SLACK_BYTES: usize = 512 << 10;
 
 impl Config {
     /// Returns the maximum size of a client message in bytes.
-    pub fn message_bytes_max(&self) -> usize {
-        self.request_bytes_max + TRANSPORT_SLACK_BYTES
+    pub fn max_message_bytes(&self) -> usize {
+        self.max_request_bytes + TRANSPORT_SLACK_BYTES
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) fn quota(bytes: i64) -> u64 {
     }
 }
 
-pub(super) fn request_bytes_max(requested: u64) -> usize {
+pub(super) fn max_request_bytes(requested: u64) -> usize {
     let bytes = match requested {
         0 => REQUEST_BYTES,
         requested => requested.min(REQUEST_BYTES_MAX),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use little_raft::cluster::ReplicaId;
-use little_raft::config::{HealingOptions, Tls};
+use little_raft::config::{RepairOptions, Tls};
 use little_raft::storage::Identity;
 use little_raft::testing::Partition;
 use little_raft_archive::args::WriteArgs;
@@ -48,7 +48,7 @@ pub use ciphers::{CipherArgs, TlsVersion};
 pub use client_ports::{ClientPort, PortServices};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
-pub use healing::HealingArgs;
+pub use healing::RepairArgs;
 pub(crate) use initial_members::{DEFAULT_TOKEN, names, replica_id};
 pub use initial_members::{InitialMember, MemberArgs};
 pub use peer_certificates::PeerCertificateArgs;
@@ -207,7 +207,7 @@ pub struct ServeArgs {
     pub experimental_watch_progress_notify_interval: Option<Duration>,
     /// Self-healing options.
     #[command(flatten, next_help_heading = "Self-healing")]
-    pub healing: HealingArgs,
+    pub healing: RepairArgs,
     /// The archive for point-in-time recovery.
     #[command(flatten, next_help_heading = "Archive")]
     pub archive: WriteArgs,
@@ -293,7 +293,7 @@ pub struct Config {
     /// The data directory.
     pub data_dir: PathBuf,
     /// The self-healing options.
-    pub healing: HealingOptions,
+    pub healing: RepairOptions,
     /// The interval between scrubs of the store, or `None` if scrubbing is disabled.
     pub scrub_interval: Option<Duration>,
     /// The archive and its write settings, if configured. Always `None` for a witness.
@@ -335,7 +335,7 @@ pub struct Config {
     /// The history retained by automatic compaction, or `None` if it is disabled.
     pub retention: Option<Retention>,
     /// The maximum request size in bytes.
-    pub request_bytes_max: usize,
+    pub max_request_bytes: usize,
     /// The maximum number of operations in a transaction.
     pub txn_ops_max: usize,
     /// The type of authentication token.
@@ -450,7 +450,7 @@ impl Config {
                 args.auto_compaction_mode,
                 &args.auto_compaction_retention,
             )?,
-            request_bytes_max: limits::request_bytes_max(args.max_request_bytes),
+            max_request_bytes: limits::max_request_bytes(args.max_request_bytes),
             txn_ops_max: args.max_txn_ops as usize,
             auth_token: args.auth_token.clone(),
             auth_token_ttl: limits::auth_token_ttl(args.auth_token_ttl),
@@ -510,7 +510,7 @@ fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), Conf
     let mut all = listens.iter().copied().chain(members);
     match all.find(|url| is_tls(url) != is_tls(listens[0])) {
         None => Ok(()),
-        Some(other) => Err(ConfigError::OtherScheme {
+        Some(other) => Err(ConfigError::SchemeMismatch {
             listens: listens[0].into(),
             other: other.into(),
         }),
@@ -559,7 +559,7 @@ fn name_witnesses(
     let own = initial_members.iter().find(|member| member.name == name);
     match own.map(|own| (own.is_witness, args.witness)) {
         Some((true, false)) => Err(ConfigError::IsWitness { name }),
-        Some((false, true)) => Err(ConfigError::NoWitness { name }),
+        Some((false, true)) => Err(ConfigError::NotAWitness { name }),
         _ => Ok(()),
     }
 }

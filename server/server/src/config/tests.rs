@@ -36,10 +36,10 @@ fn member_id_is_stable_and_independent_of_token() {
 fn out_of_range_limit_is_clamped_or_defaulted() {
     let with = |flags: &[&str]| config(flags).expect("any number should be accepted");
     let none = with(&["--max-request-bytes=0", "--auth-token-ttl=0"]);
-    assert_eq!(none.request_bytes_max, 1_572_864);
+    assert_eq!(none.max_request_bytes, 1_572_864);
     assert_eq!(none.auth_token_ttl, Duration::from_secs(300));
     let most = with(&["--max-request-bytes=4294967296"]);
-    assert_eq!(most.request_bytes_max, 16 << 20);
+    assert_eq!(most.max_request_bytes, 16 << 20);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn id_comes_from_initial_cluster_when_own_url_is_equivalent() {
     }
     for own in ["http://127.0.0.1:2", "http://127.0.0.2:1"] {
         let other = with("http://localhost:1", own);
-        assert!(matches!(other, Err(ConfigError::OtherPeerUrl { .. })));
+        assert!(matches!(other, Err(ConfigError::PeerUrlMismatch { .. })));
     }
 }
 

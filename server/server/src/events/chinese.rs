@@ -33,9 +33,9 @@ pub fn sentence(event: &Event) -> String {
         } => format!(
             "的状态机在索引 {applied} 之后已停滞 {duration:.1?}，正在把领导权移交给 {successor}"
         ),
-        Event::Healing(repair) => healing(repair),
+        Event::Repair(repair) => healing(repair),
         Event::Warning(text) => format!("遇到了问题：{text}"),
-        Event::Flushed(time) => format!("用了 {time:.1?} 才把日志刷盘"),
+        Event::Synced(time) => format!("用了 {time:.1?} 才把日志刷盘"),
         Event::Stopped(reason) => format!("停止运行：{}", stopped(reason)),
         other => other.to_string(),
     }
@@ -43,9 +43,9 @@ pub fn sentence(event: &Event) -> String {
 
 fn healing(repair: &Repair) -> String {
     let cause = &repair.cause;
-    let mut text = match repair.ended {
+    let mut text = match repair.finished_at {
         Some(ended) => {
-            let time = ended.duration_since(repair.began).unwrap_or_default();
+            let time = ended.duration_since(repair.started_at).unwrap_or_default();
             format!("在 {time:.1?} 后恢复完整：{cause}")
         }
         None => format!("正在自我修复，并等待其他成员：{cause}"),
@@ -78,16 +78,16 @@ fn raft(event: &RaftEvent) -> String {
             (State::Candidate, _) => format!("在任期 {term} 中请求投票"),
             _ => Event::Raft(event.clone()).to_string(),
         },
-        RaftEvent::Campaigns(Campaign::Silence(Some(leader), time)) => {
+        RaftEvent::ElectionStarted(Campaign::Silence(Some(leader), time)) => {
             format!("发起竞选：领导者（{leader}）已沉默 {time:.1?}")
         }
-        RaftEvent::Campaigns(Campaign::Silence(None, time)) => {
+        RaftEvent::ElectionStarted(Campaign::Silence(None, time)) => {
             format!("发起竞选：已有 {time:.1?} 没有任何领导者的消息")
         }
-        RaftEvent::Campaigns(Campaign::Transfer(leader)) => {
+        RaftEvent::ElectionStarted(Campaign::Transfer(leader)) => {
             format!("发起竞选：{leader} 把领导权转交给它")
         }
-        RaftEvent::Campaigns(Campaign::Crash(leader)) => {
+        RaftEvent::ElectionStarted(Campaign::Crash(leader)) => {
             format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
         }
         RaftEvent::VoteRejected(candidate, reason) => {
@@ -99,8 +99,8 @@ fn raft(event: &RaftEvent) -> String {
             "在组的记录中属于另一个数据目录（成员版本 {version}）：现在的目录被清空或替换过；它既不投票也不领导，\
              直到组更新了它的记录"
         ),
-        RaftEvent::Diverged(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
-        RaftEvent::StaleStart => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
+        RaftEvent::ClusterLostEntries(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
+        RaftEvent::StaleIncarnation => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
              请停止那个副本"
             .to_owned(),
         RaftEvent::LostEntries(member, at) => format!(
@@ -141,7 +141,9 @@ fn stepped_down(reason: StepDown) -> String {
 
 fn ignored(reason: IgnoreReason) -> &'static str {
     match reason {
-        IgnoreReason::OtherRecipient => "它的消息是发给另一个副本、组或集群的；请核对各成员的地址",
+        IgnoreReason::RecipientMismatch => {
+            "它的消息是发给另一个副本、组或集群的；请核对各成员的地址"
+        }
         IgnoreReason::SenderDirectoryId => {
             "它的数据目录不是组所记录的那个；空目录会被自动更新，除非关闭了自我修复；否则请把它移出组，挪开它的目录，再重新加入"
         }
@@ -152,7 +154,7 @@ fn ignored(reason: IgnoreReason) -> &'static str {
         IgnoreReason::StaleIncarnation => {
             "它的消息来自它上一次启动之前，或者另一个副本正在使用它的数据目录的拷贝：请停止那个拷贝"
         }
-        IgnoreReason::OtherInstance => {
+        IgnoreReason::InstanceMismatch => {
             "它属于另一个设置相同的集群，该集群是在成员丢失数据后新建的；请保留所有数据目录，并决定保留哪个集群"
         }
         IgnoreReason::RolledBack => "它用数据目录的过期副本在同一任期担任领导者，必须停止",

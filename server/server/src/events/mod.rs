@@ -28,7 +28,7 @@ pub fn page_event(
         kind,
         is_cause: matches!(
             event,
-            Event::Raft(RaftEvent::Campaigns(_) | RaftEvent::SteppedDown(_))
+            Event::Raft(RaftEvent::ElectionStarted(_) | RaftEvent::SteppedDown(_))
         ),
         text: Text {
             en: event.to_string(),
@@ -39,7 +39,7 @@ pub fn page_event(
 
 fn kind(event: &Event) -> Option<Kind> {
     Some(match event {
-        Event::Raft(RaftEvent::Matches(_)) => return None,
+        Event::Raft(RaftEvent::FollowerMatched(_)) => return None,
         // Skip the intermediate states between the start of a campaign and its result.
         Event::Raft(RaftEvent::Leadership {
             state: State::PreCandidate,
@@ -55,7 +55,7 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Raft(RaftEvent::VoteRejected(_, VoteRejection::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
-            | RaftEvent::Campaigns(_)
+            | RaftEvent::ElectionStarted(_)
             | RaftEvent::VoteRejected(..)
             | RaftEvent::SteppedDown(_),
         ) => Kind::Election,
@@ -64,9 +64,9 @@ fn kind(event: &Event) -> Option<Kind> {
         | Event::SnapshotTaken(_)
         | Event::SnapshotSent(_)
         | Event::SnapshotReceived(..) => Kind::Data,
-        Event::Healing(repair) if repair.ended.is_none() => Kind::Trouble,
-        Event::DiskFree | Event::Healing(_) => Kind::Data,
-        Event::Flushed(time) if *time >= SLOW_FLUSH => Kind::Trouble,
+        Event::Repair(repair) if repair.finished_at.is_none() => Kind::Trouble,
+        Event::DiskFree | Event::Repair(_) => Kind::Data,
+        Event::Synced(time) if *time >= SLOW_FLUSH => Kind::Trouble,
         Event::ApplyStalled { .. } | Event::FollowerStalled(_) => Kind::Trouble,
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,

@@ -2,13 +2,13 @@ use std::sync::Arc;
 
 use little_raft::cluster::{Member, Membership, Role};
 use little_raft::error::StopReason;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::status::{Campaign, IgnoreReason, Stage, StepDown};
 
 use super::*;
 
 const OTHER: ReplicaId = ReplicaId(0xabcd_ef01_2345_6789);
-const AT: Position = Position {
+const AT: LogId = LogId {
     index: 104,
     term: 5,
 };
@@ -40,25 +40,25 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         StepDown::NotAVoter,
     ];
     let ignored = [
-        IgnoreReason::OtherRecipient,
+        IgnoreReason::RecipientMismatch,
         IgnoreReason::SenderDirectoryId,
         IgnoreReason::RecipientDirectoryId,
         IgnoreReason::StaleIncarnation,
         IgnoreReason::DistantTerm,
-        IgnoreReason::OtherInstance,
+        IgnoreReason::InstanceMismatch,
     ];
     let mut all = vec![
         leadership(State::Leader, Some(ReplicaId(1))),
         leadership(State::Follower, Some(OTHER)),
         leadership(State::Candidate, None),
-        RaftEvent::Campaigns(Campaign::Silence(Some(OTHER), TIME)),
-        RaftEvent::Campaigns(Campaign::Silence(None, TIME)),
-        RaftEvent::Campaigns(Campaign::Transfer(OTHER)),
-        RaftEvent::Campaigns(Campaign::Crash(OTHER)),
+        RaftEvent::ElectionStarted(Campaign::Silence(Some(OTHER), TIME)),
+        RaftEvent::ElectionStarted(Campaign::Silence(None, TIME)),
+        RaftEvent::ElectionStarted(Campaign::Transfer(OTHER)),
+        RaftEvent::ElectionStarted(Campaign::Crash(OTHER)),
         RaftEvent::Removed,
         RaftEvent::Replaced(12),
-        RaftEvent::Diverged(AT),
-        RaftEvent::StaleStart,
+        RaftEvent::ClusterLostEntries(AT),
+        RaftEvent::StaleIncarnation,
         RaftEvent::LostEntries(OTHER, AT),
         RaftEvent::WitnessMismatch,
     ];
@@ -101,7 +101,7 @@ fn all_events() -> Vec<Event> {
             successor: OTHER,
         },
         Event::Warning("cannot remove a file: error 2".to_owned()),
-        Event::Flushed(TIME),
+        Event::Synced(TIME),
     ];
     all.extend(of_the_algorithm().into_iter().map(Event::Raft));
     all.extend(reasons.map(Event::Stopped));
@@ -135,12 +135,12 @@ fn translations_contain_the_same_numbers() {
 fn high_frequency_events_are_hidden() {
     let constant = [
         Event::Stage(Stage::Queued, TIME),
-        Event::Flushed(Duration::from_millis(3)),
+        Event::Synced(Duration::from_millis(3)),
         Event::RoundTrip(OTHER, TIME),
         Event::Sent(OTHER, 9),
         Event::Received(OTHER, 9),
         Event::Unreachable(OTHER),
-        Event::Raft(RaftEvent::Matches(OTHER)),
+        Event::Raft(RaftEvent::FollowerMatched(OTHER)),
         Event::Raft(leadership(State::Follower, None)),
         Event::Raft(leadership(State::PreCandidate, None)),
         Event::Raft(RaftEvent::VoteRejected(OTHER, VoteRejection::MayNotVote)),

@@ -56,8 +56,8 @@ pub(crate) struct ClientLimits {
 
 /// Raises the open file limit to the maximum and allots half of it to client connections. The other
 /// half is reserved for the replica, whose log must always be able to open files. Authenticated
-/// clients may send messages of up to `message_bytes_max` bytes.
-pub(crate) fn places(message_bytes_max: usize) -> ClientLimits {
+/// clients may send messages of up to `max_message_bytes` bytes.
+pub(crate) fn places(max_message_bytes: usize) -> ClientLimits {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = Some(maximum.unwrap_or(FILES_MAX));
     // On failure, the old limit remains in effect.
@@ -67,7 +67,7 @@ pub(crate) fn places(message_bytes_max: usize) -> ClientLimits {
     ClientLimits {
         connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
         anonymous: AnonymousConnections::new(),
-        unfinished: RequestBudget::new(message_bytes_max),
+        unfinished: RequestBudget::new(max_message_bytes),
         unread: MemoryBudget::new(),
     }
 }

@@ -139,7 +139,7 @@ impl ReplayedCluster {
     fn process_outputs(&mut self, at: usize, outputs: &Outputs) -> Change {
         let mut change = self.replicas[at].change();
         let mut news = outputs.events.iter();
-        if news.any(|event| !matches!(event, RaftEvent::Matches(_))) {
+        if news.any(|event| !matches!(event, RaftEvent::FollowerMatched(_))) {
             change = change.max(Change::Election);
         }
         let is_shown = self.details.include(self.time);

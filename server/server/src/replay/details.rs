@@ -56,7 +56,7 @@ impl Details {
 fn is_election(event: &Event) -> bool {
     match event {
         Event::Raft(RaftEvent::Leadership { state, .. }) => *state == State::Leader,
-        Event::Raft(RaftEvent::Campaigns(campaign)) => {
+        Event::Raft(RaftEvent::ElectionStarted(campaign)) => {
             !matches!(campaign, Campaign::Silence(None, _))
         }
         Event::Raft(RaftEvent::SteppedDown(_)) => true,

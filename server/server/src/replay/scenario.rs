@@ -104,7 +104,7 @@ fn slow_flushes(
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let mut hangs = BTreeMap::<usize, Vec<(f64, f64)>>::new();
     for timed in timeline {
-        if let Event::Flushed(took) = timed.event {
+        if let Event::Synced(took) = timed.event {
             let end = millis(timed.time);
             let begin = (end - ms(took)).max(from);
             let hangs = hangs.entry(number(&timed.replica.to_string())).or_default();

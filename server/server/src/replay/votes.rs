@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use little_raft::cluster::ReplicaId;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::status::{Event, RaftEvent, State};
 use little_raft_dashboard::frame::Text;
 use little_raft_tools::record::TimedEvent;
@@ -14,9 +14,9 @@ use little_raft_tools::record::player::{self, Body, Message, VoteKind};
 pub struct Votes {
     /// For each candidate and term, the candidate's last log position and the votes received before
     /// it became leader.
-    elections: BTreeMap<(ReplicaId, u64), (Position, Vec<ReplicaId>)>,
+    elections: BTreeMap<(ReplicaId, u64), (LogId, Vec<ReplicaId>)>,
     /// For each voter and term, the voter's last log position when it voted.
-    logs: BTreeMap<(ReplicaId, u64), Position>,
+    logs: BTreeMap<(ReplicaId, u64), LogId>,
 }
 
 impl Votes {

@@ -92,7 +92,7 @@ impl From<StartError> for ServeError {
     fn from(error: StartError) -> Self {
         match error {
             StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
-            StartError::NoWitness { .. } => Self::RoleMismatch { is_witness: true },
+            StartError::NotAWitness { .. } => Self::RoleMismatch { is_witness: true },
             error => Self::Start(error),
         }
     }

@@ -71,7 +71,7 @@ impl IdWatcher {
         config: &Config,
         replica: &Replica<M>,
     ) -> Result<(), ServeError> {
-        if replica.status().last > 0 || !config.healing.enabled {
+        if replica.status().last_index > 0 || !config.healing.enabled {
             return Ok(());
         }
         let (config, replica) = (config.clone(), replica.clone());
@@ -104,7 +104,7 @@ fn stop_if_misidentified<M: RawStateMachine>(
 ) -> Option<Member> {
     let is_unused = || {
         let status = replica.status();
-        status.last == 0 && status.leader.is_none() && status.stopped.is_none()
+        status.last_index == 0 && status.leader.is_none() && status.stopped.is_none()
     };
     while is_unused() {
         let listed = probe(config, SLOW_PROBE);

@@ -153,7 +153,7 @@ fn log_settings(config: &Config) {
 /// Binds the client ports. This is the first step of startup, because a port conflict is the most
 /// common mistake, and a start that fails for this reason should not leave a data directory behind.
 async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
-    let places = connections::places(config.message_bytes_max());
+    let places = connections::places(config.max_message_bytes());
     let mut ports = Vec::new();
     for port in &config.client_ports {
         let listener = Listener::new(&port.address).await;
@@ -359,7 +359,7 @@ fn api(
         reader,
         node: Node::new(
             replica.clone(),
-            config.request_bytes_max,
+            config.max_request_bytes,
             Arc::clone(&metrics),
             Arc::clone(&views),
         ),
@@ -371,7 +371,7 @@ fn api(
         known: known(config),
         quota_bytes: config.quota_bytes,
         rejected_bytes: AtomicU64::new(0),
-        message_bytes_max: config.message_bytes_max(),
+        max_message_bytes: config.max_message_bytes(),
         txn_ops_max: config.txn_ops_max,
         access: config.access.clone(),
         certificates_name_users: config.certificates_name_users,
@@ -449,7 +449,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         })
         .data_dir(log_dir(&config.data_dir))
         .layout(&config.data_dir, [store_file(&config.data_dir)])
-        .healing(|healing| healing.clone_from(&config.healing))
+        .repair(|repair| repair.clone_from(&config.healing))
         .timing(timing)
         .options(|options| {
             options.retained_entries = Some(config.snapshot_count);

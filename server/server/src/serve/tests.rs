@@ -3,14 +3,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use clap::Parser;
-use little_raft::raw::{DurableStateMachine, LibraryState, Position};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::*;
 use crate::command::command::Kind;
-use crate::store::StoreError;
 use crate::store::tests::corruption::{self, File};
-use crate::store::{Rejection, encode};
+use crate::store::{Rejection, StoreError, encode};
 
 #[derive(Parser)]
 struct Line {
@@ -45,7 +44,7 @@ fn with_a_key(file: &File, key: &Bytes) -> Store {
         key: key.clone(),
         ..PutRequest::default()
     }));
-    let before = Position::default();
+    let before = LogId::default();
     store.execute(before, 0, &put).unwrap();
     store.commit(before, &LibraryState::default()).unwrap();
     store.flush().unwrap();

@@ -1,7 +1,7 @@
 //! The store's checkpoint, which records how much of the log the file contains.
 
 use bytes::Bytes;
-use little_raft::raw::{LibraryState, Position};
+use little_raft::raw::{LibraryState, LogId};
 
 use super::registry::Registry;
 
@@ -15,7 +15,7 @@ pub const NEVER_COMPACTED: i64 = -1;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checkpoint {
     /// The last log entry that the store has applied.
-    pub position: Position,
+    pub position: LogId,
     /// State that the library needs after a restart.
     pub library: LibraryState,
     /// The latest revision.
@@ -32,7 +32,7 @@ impl Default for Checkpoint {
     /// Returns the checkpoint of an empty store, which is at revision 1 as in etcd.
     fn default() -> Self {
         Self {
-            position: Position::default(),
+            position: LogId::default(),
             library: LibraryState::default(),
             revision: 1,
             compacted: NEVER_COMPACTED,
@@ -70,7 +70,7 @@ impl Checkpoint {
         let (compacted, body) = body.split_first_chunk::<8>()?;
         let (history, library) = body.split_first_chunk::<4>()?;
         Some(Self {
-            position: Position::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term)),
+            position: LogId::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term)),
             library: LibraryState(Bytes::copy_from_slice(library)),
             revision: i64::from_le_bytes(*revision),
             compacted: i64::from_le_bytes(*compacted),

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 
 use super::permissions::AuthRejection;
 use crate::data_dir;
@@ -121,7 +121,7 @@ pub enum StoreError {
     #[error("log entry {position} contains an unknown command; upgrade to a newer version")]
     UnknownCommand {
         /// The position of the entry.
-        position: Position,
+        position: LogId,
     },
     /// An I/O operation failed.
     #[error("cannot {action} the store {path}: {source}; {}", remedy(source))]

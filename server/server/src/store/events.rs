@@ -235,12 +235,12 @@ impl Reader {
 /// Looks up the committed versions of the watched keys in the index. Returns `None` if there are
 /// too many. With the index, a watch on a few keys does not have to scan the writes to all other
 /// keys.
-fn look_up(state: &State, wanted: &EventFilter, from: i64, count_max: i64) -> Option<Vec<Version>> {
+fn look_up(state: &State, wanted: &EventFilter, from: i64, max_count: i64) -> Option<Vec<Version>> {
     let upto = state.committed.revision;
     // If only a few revisions were written, scanning those revisions is faster than an index
     // lookup.
-    let count_max = usize::try_from(count_max.min(upto - from + 2)).ok()?;
-    state.index.written(wanted.range(), from, upto, count_max)
+    let max_count = usize::try_from(max_count.min(upto - from + 2)).ok()?;
+    state.index.written(wanted.range(), from, upto, max_count)
 }
 
 /// Returns the matching records up to revision `upto`, and the last revision scanned.

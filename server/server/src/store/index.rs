@@ -186,18 +186,18 @@ impl Index {
             .filter_map(move |(key, versions)| Some((&key[..], version_at(versions, revision)?)))
     }
 
-    /// Returns the number of keys that a range scan visits, up to `count_max`. A deleted key is
+    /// Returns the number of keys that a range scan visits, up to `max_count`. A deleted key is
     /// counted only until its deletion is compacted. After the compaction, some replicas may have
     /// removed the key while others have not, so counting the key would give different results on
     /// different replicas.
-    pub fn count(&self, range: KeyRange<'_>, compacted: i64, count_max: u64) -> u64 {
+    pub fn count(&self, range: KeyRange<'_>, compacted: i64, max_count: u64) -> u64 {
         let counts = |versions: &Versions| {
             let newest = versions.back();
             newest.is_some_and(|version| !version.is_tombstone() || version.main > compacted)
         };
         let counted = self.all(range).filter(|(_, versions)| counts(versions));
         counted
-            .take(usize::try_from(count_max).unwrap_or(usize::MAX))
+            .take(usize::try_from(max_count).unwrap_or(usize::MAX))
             .count() as u64
     }
 
@@ -208,20 +208,20 @@ impl Index {
     }
 
     /// Returns the versions in a range written from revision `from` through `upto`, oldest first.
-    /// Returns `None` if that involves more than `count_max` keys and versions.
+    /// Returns `None` if that involves more than `max_count` keys and versions.
     pub fn written(
         &self,
         range: KeyRange<'_>,
         from: i64,
         upto: i64,
-        count_max: usize,
+        max_count: usize,
     ) -> Option<Vec<Version>> {
         let (mut found, mut count) = (Vec::new(), 0);
         for (_, versions) in self.all(range) {
             let end = known_at(versions, upto);
             let first = known_at(versions, from - 1).min(end);
             count += 1 + end - first;
-            if count > count_max {
+            if count > max_count {
                 return None;
             }
             found.extend(versions.range(first..end));
@@ -243,17 +243,17 @@ impl Index {
     ///
     /// For each key, only the latest version at or before `revision` is kept. That version is also
     /// dropped if it is a tombstone older than `revision`. The method stops once the number of
-    /// visited keys and dropped versions reaches `count_max`, and returns the revision up to which
+    /// visited keys and dropped versions reaches `max_count`, and returns the revision up to which
     /// compaction is complete.
     pub fn compact(
         &mut self,
         revision: i64,
-        count_max: usize,
+        max_count: usize,
         mut dropped: impl FnMut(&Version),
     ) -> i64 {
         let mut count = 0;
         while let Some((first, key)) = self.obsolete.pop_first() {
-            if first > revision || count >= count_max {
+            if first > revision || count >= max_count {
                 self.obsolete.insert((first, key));
                 return revision.min(first - 1);
             }

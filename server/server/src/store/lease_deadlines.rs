@@ -103,11 +103,11 @@ impl Deadlines {
         }
     }
 
-    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// Takes up to `max_count` leases whose deadline is at or before `time`, so that their expiry
     /// can be proposed.
-    fn take_ended(&mut self, time: u64, count_max: usize) -> Vec<i64> {
+    fn take_ended(&mut self, time: u64, max_count: usize) -> Vec<i64> {
         let mut ids = Vec::new();
-        while ids.len() < count_max
+        while ids.len() < max_count
             && let Some((end, id)) = self.in_order.first().copied()
             && end <= time
         {
@@ -172,11 +172,11 @@ impl Reader {
         self.shared.read().leases.ends.first()
     }
 
-    /// Takes up to `count_max` leases whose deadline is at or before `time`, so that their expiry
+    /// Takes up to `max_count` leases whose deadline is at or before `time`, so that their expiry
     /// can be proposed. These leases cannot be renewed until the outcome of the proposal is known.
-    pub fn take_ended_leases(&self, time: u64, count_max: usize) -> Vec<Lease> {
+    pub fn take_ended_leases(&self, time: u64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
-        let ids = leases.ends.take_ended(time, count_max).into_iter();
+        let ids = leases.ends.take_ended(time, max_count).into_iter();
         ids.filter_map(|id| leases.all().get(&id).copied())
             .collect()
     }

@@ -53,7 +53,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use bytes::Bytes;
 use little_raft::Context;
 use little_raft::raw::{
-    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, Position, RawStateMachine,
+    Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };
 use little_raft_api::etcdserverpb::response_op::Response;
@@ -282,7 +282,7 @@ impl Store {
     /// Returns an error if the command is rejected or the store has failed.
     pub fn execute(
         &mut self,
-        position: Position,
+        position: LogId,
         time: u64,
         command: &Bytes,
     ) -> Result<PendingResponse, Rejection> {
@@ -331,7 +331,7 @@ impl RawStateMachine for Store {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<Self::Response> {
-        let position = Position::new(context.index, context.term);
+        let position = LogId::new(context.index, context.term);
         Ok(self.execute(position, to_unix_nanos(context.time), &command))
     }
 
@@ -345,7 +345,7 @@ impl RawStateMachine for Store {
         self.begin_restore(snapshot)
     }
 
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         self.lease_times(query)
     }
 
@@ -355,9 +355,9 @@ impl RawStateMachine for Store {
 }
 
 impl DurableStateMachine for Store {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         if let Some(staging) = &self.staging {
-            staging.remove_to(upto.index);
+            staging.remove_up_to(upto.index);
         }
         if let Some(restored) = self.restored.take() {
             return self.finish_restore(restored, upto, library);
@@ -376,7 +376,7 @@ impl DurableStateMachine for Store {
         Ok(())
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
+    fn last_persisted(&self) -> (LogId, LibraryState) {
         let state = self.shared().read();
         (state.durable.position, state.durable.library.clone())
     }

@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 use std::mem;
 
-use little_raft::raw::{LibraryState, Position};
+use little_raft::raw::{LibraryState, LogId};
 
 use super::Store;
 use super::checkpoint::Checkpoint;
@@ -68,7 +68,7 @@ impl Store {
     pub(super) fn finish_restore(
         &self,
         restored: PendingRestore,
-        upto: Position,
+        upto: LogId,
         library: &LibraryState,
     ) -> io::Result<()> {
         let disk = &self.shared().disk;

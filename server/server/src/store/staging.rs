@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use little_raft::raw::{Position, Stager};
+use little_raft::raw::{LogId, Stager};
 
 use super::disk::Disk;
 use super::error::StoreError;
@@ -92,7 +92,7 @@ impl Staging {
     }
 
     /// Removes the received files that contain no entries after `index`.
-    pub(super) fn remove_to(&self, index: u64) {
+    pub(super) fn remove_up_to(&self, index: u64) {
         self.remove_if(|file| file.index <= index);
     }
 
@@ -109,7 +109,7 @@ impl Staging {
 }
 
 impl Stager for Staging {
-    fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
+    fn stage(&self, position: LogId, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         // Remove the files that were received before the last restart. If one of those files was
         // needed, it was installed during startup, so the remaining files only waste space.
         self.remove_if(|file| file.loaded.is_none());

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft::raw::{LibraryState, Position};
+use little_raft::raw::{LibraryState, LogId};
 
 use super::checkpoint::{Checkpoint, NEVER_COMPACTED};
 use super::disk::{Disk, DiskView};
@@ -157,7 +157,7 @@ impl State {
     }
 
     /// Returns the checkpoint for the end of a batch.
-    pub fn point(&self, position: Position, library: &LibraryState) -> Checkpoint {
+    pub fn point(&self, position: LogId, library: &LibraryState) -> Checkpoint {
         Checkpoint {
             position,
             library: library.clone(),
@@ -169,7 +169,7 @@ impl State {
     }
 
     /// Assigns a log position to a restored state. Returns the checkpoint to write to its file.
-    pub fn place_at(&mut self, position: Position, library: &LibraryState) -> &Checkpoint {
+    pub fn place_at(&mut self, position: LogId, library: &LibraryState) -> &Checkpoint {
         self.committed = self.point(position, library);
         self.durable = self.committed.clone();
         &self.durable
@@ -190,12 +190,12 @@ impl State {
         self.cleaned == self.durable.compacted
     }
 
-    /// Drops from the index up to about `count_max` versions that the last durable compaction made
+    /// Drops from the index up to about `max_count` versions that the last durable compaction made
     /// obsolete. Returns the revision up to which cleanup is complete.
-    pub fn clean_batch(&mut self, count_max: usize, dropped: &mut Vec<Revision>) -> i64 {
+    pub fn clean_batch(&mut self, max_count: usize, dropped: &mut Vec<Revision>) -> i64 {
         let bytes = &mut self.bytes;
         let compacted = self.durable.compacted;
-        self.index.compact(compacted, count_max, |version| {
+        self.index.compact(compacted, max_count, |version| {
             *bytes -= u64::from(version.bytes);
             dropped.push(version.revision());
         })

@@ -54,7 +54,7 @@ impl Drop for Write {
                 // A leader does not forward proposals.
                 None if end == Some(from) => continue,
                 None => "forward",
-                Some(Stage::Flushed) => "local fsync",
+                Some(Stage::Synced) => "local fsync",
                 Some(Stage::Committed) => "quorum commit",
                 Some(Stage::Applied) => "apply",
             };

@@ -25,7 +25,7 @@ impl Samples {
     /// Records a replica event.
     pub fn on_event(&mut self, event: &Event) {
         match event {
-            Event::Flushed(_) => self.flushes += 1,
+            Event::Synced(_) => self.flushes += 1,
             Event::Stage(stage, time) => {
                 keep(&mut self.stages[*stage as usize], *time);
             }

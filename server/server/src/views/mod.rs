@@ -155,14 +155,14 @@ fn seen(status: &Status) -> Replica {
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),
         log: Log {
-            written: status.last,
+            written: status.last_index,
             flushed: status.durable,
             committed: status.committed,
             applied: status.applied,
             terms: Vec::new(),
         },
         timer: (status.state != State::Leader).then(|| Timer {
-            elapsed: ms(status.out_of_contact),
+            elapsed: ms(status.since_last_contact),
             timeout: ms(status.election_timeout),
         }),
         followers: status.followers.iter().map(follower).collect(),

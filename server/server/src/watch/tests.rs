@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 
 use super::hub::Hub;
@@ -30,7 +30,7 @@ impl Copy {
 
     fn apply(&mut self, command: Kind) {
         self.index += 1;
-        let position = Position::new(self.index, 1);
+        let position = LogId::new(self.index, 1);
         let command = encode(command);
         let applied = self.store.execute(position, 0, &command);
         applied.expect("command should succeed");
@@ -38,7 +38,7 @@ impl Copy {
     }
 
     fn commit(&mut self) {
-        let position = Position::new(self.index, 1);
+        let position = LogId::new(self.index, 1);
         let committed = self.store.commit(position, &LibraryState::default());
         committed.expect("in-memory store should not fail");
     }

@@ -4,9 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use little_raft::raw::{
-    DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot as _,
-};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot as _};
 use little_raft_api::authpb::Permission;
 use little_raft_api::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
@@ -70,7 +68,7 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
         }),
         Kind::EnableAuth(EnableAuth {}),
     ]);
-    let mut position = Position::new(0, 1);
+    let mut position = LogId::new(0, 1);
     for command in commands {
         position.index += 1;
         let applied = store.execute(position, 0, &encode(command));

@@ -9,7 +9,7 @@ use std::process::Command;
 use little_raft::raw::DurableStateMachine;
 use little_raft::testing::remote_peers;
 use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_node::{Corruption, Healing};
+use little_raft_node::{Corruption, Repairer};
 use little_raft_server::command::command::Kind;
 use little_raft_server::store::{Store, encode};
 
@@ -135,7 +135,7 @@ fn diverged_store_is_replaced_and_preserved() {
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
     let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("store should open");
-    let (position, library) = store.durable();
+    let (position, library) = store.last_persisted();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
         value: "only here".into(),
@@ -151,7 +151,11 @@ fn diverged_store_is_replaced_and_preserved() {
     // An unchanged state is not compared again.
     soon(&three[0].client_url, &["put", "later", "x"]);
     await_repaired(&three[2]);
-    assert!(data(&three[2]).join("raft/differing/store.redb").exists());
+    assert!(
+        data(&three[2])
+            .join("raft/diverged-data/store.redb")
+            .exists()
+    );
 }
 
 /// Moves a stopped server's data onto a separate file system.
@@ -197,7 +201,7 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
         return;
     };
     let data = data(&three[2]);
-    let mut healing = Healing::new(&data);
+    let mut healing = Repairer::new(&data);
     (healing.log_dir, healing.state) = (data.join("raft"), vec![data.join("large")]);
     healing.options.repairs_per_day = 1000;
     let stays = |bytes: u64| {
@@ -215,9 +219,9 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
                 .repair(&old, &corruption, &remote_peers(), now)
                 .is_ok()
         });
-        let folders = fs::read_dir(data.join("raft/damaged")).expect("path should exist");
+        let folders = fs::read_dir(data.join("raft/corrupt")).expect("path should exist");
         let stays = folders.count() == 1;
-        fs::remove_dir_all(data.join("raft/damaged")).expect("path should exist");
+        fs::remove_dir_all(data.join("raft/corrupt")).expect("path should exist");
         stays
     };
     soon(

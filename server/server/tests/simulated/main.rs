@@ -25,7 +25,7 @@ use std::{fmt, mem};
 use little_raft::Context;
 use little_raft::error::{ProposeError, UnknownCause};
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use little_raft_api::etcdserverpb::LeaseGrantRequest;
 use little_raft_server::command::command::Kind;
@@ -152,7 +152,7 @@ impl Simulated {
     ) -> Result<PendingResponse, Rejection> {
         let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
         let (position, time) = (
-            Position::new(context.index, context.term),
+            LogId::new(context.index, context.term),
             to_unix_nanos(context.time),
         );
         let applied = self
@@ -245,7 +245,7 @@ impl RawStateMachine for Simulated {
 }
 
 impl DurableStateMachine for Simulated {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         self.store.commit(upto, library)?;
         self.commits += 1;
         if self.commits.is_multiple_of(COMMITS_PER_FLUSH) {
@@ -259,8 +259,8 @@ impl DurableStateMachine for Simulated {
         self.watchers.listen(self.commits, &model, is_restored)
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
-        self.store.durable()
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.store.last_persisted()
     }
 }
 
@@ -351,7 +351,7 @@ fn reelected_leader_expires_a_lease_again() {
     const MINUTE: u64 = 60_000_000_000;
     let mut store = Store::in_memory().expect("store should open");
     let grant = encode(Kind::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 5 }));
-    let granted = store.execute(Position::new(1, 1), 0, &grant);
+    let granted = store.execute(LogId::new(1, 1), 0, &grant);
     granted.expect("lease should be granted");
     for term in [1, 3] {
         let lessor = Lessor::lead(store.reader(), term, term * MINUTE);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arbtest::arbitrary::{Result, Unstructured};
-use little_raft_core::{HardState, Member, Position, ReplicaId, Write};
+use little_raft_core::{HardState, LogId, Member, ReplicaId, Write};
 use little_raft_sim::SimDisk;
 use little_raft_wal::{Bootstrap, OfflineWal, Options, Rewrite, SnapshotStore, Wal};
 
@@ -54,14 +54,14 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
 }
 
 /// Writes a short log that spans a few segments.
-fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> {
+fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<LogId> {
     let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
     let (mut wal, _) = opened.expect("opening an empty disk should succeed");
-    let mut last = Position::default();
+    let mut last = LogId::default();
     for _ in 0..u.int_in_range(0..=12)? {
         let mut entries = Vec::new();
         for _ in 0..u.int_in_range(0..=4)? {
-            last = Position::new(last.index + 1, last.term.max(1) + u.int_in_range(0..=1)?);
+            last = LogId::new(last.index + 1, last.term.max(1) + u.int_in_range(0..=1)?);
             let mut entry = entry_at(u, last)?;
             entry.checksum = crc32c::crc32c(&entry.payload);
             entries.push(entry);
@@ -83,12 +83,12 @@ fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<Position> 
 }
 
 /// Runs quorum-loss recovery, so that the directory has a completed plan.
-fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: Position) -> Result<()> {
+fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -> Result<()> {
     let survivor = OfflineWal::read(disk.clone(), Path::new(DIR), OPTIONS);
     let survivor = survivor
         .expect("directory should be intact")
         .expect("directory should contain a replica");
-    let next = Position::new(last.index + 1, last.term + 1);
+    let next = LogId::new(last.index + 1, last.term + 1);
     let mut entry = entry_at(u, next)?;
     entry.checksum = crc32c::crc32c(&entry.payload);
     let write = Write {
@@ -202,7 +202,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     let store = open().expect("opening an empty disk should succeed");
     for index in 1..=u.int_in_range(1..=2)? {
         let mut base = base(u)?;
-        base.position = Position::new(index, 1);
+        base.position = LogId::new(index, 1);
         base.membership = membership(u)?;
         let mut writer = store.begin(&base).expect("write should succeed");
         let count = u.int_in_range(0..=200.min(u.len()))?;
@@ -228,7 +228,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
 }
 
 fn read_snapshots(store: &SnapshotStore) {
-    drop(store.newest(Position::default()));
+    drop(store.newest(LogId::default()));
     for position in store.list().expect("listing snapshots should succeed") {
         if let Ok(mut snapshot) = store.at(position) {
             let mut content = Vec::new();

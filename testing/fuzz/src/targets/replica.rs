@@ -2,7 +2,7 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use little_raft_core::{
-    Config, Identity, Input, Member, Membership, Message, Now, Position, Raft, ReplicaId, Restored,
+    Config, Identity, Input, LogId, Member, Membership, Message, Now, Raft, ReplicaId, Restored,
     SnapshotMeta,
 };
 
@@ -72,7 +72,7 @@ impl Replica {
         };
         let restored = Restored {
             base: SnapshotMeta {
-                position: Position::default(),
+                position: LogId::default(),
                 membership: Membership::initial(initial_members),
                 ..SnapshotMeta::default()
             },
@@ -97,7 +97,7 @@ impl Replica {
         loop {
             let out = self.raft.outputs(self.now);
             let mut inputs = Vec::new();
-            inputs.extend(out.write.map(|write| Input::Flushed(write.number)));
+            inputs.extend(out.write.map(|write| Input::Synced(write.number)));
             inputs.extend(out.apply.last().map(Input::Applied));
             let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
             inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));

@@ -2,7 +2,7 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, Position};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
 use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
 use little_raft_server::command::{Caller, Command};
 use little_raft_server::store::{
@@ -75,7 +75,7 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
             mutate(u, &mut encoded)?;
         }
         let (encoded, request) = (Bytes::from(encoded), range(u)?);
-        let position = Position::new(index, 1);
+        let position = LogId::new(index, 1);
         within(STORE_BYTES, || {
             drop(store.execute(position, 1, &encoded));
             let committed = store.commit(position, &LibraryState::default());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::RangeRequest;
 use little_raft_server::store::{Store, encode};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -24,7 +24,7 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 fn fill(u: &mut Unstructured<'_>, store: &mut Store) -> Result<()> {
     for index in 1..=u.int_in_range(1..=COMMANDS_MAX as u64)? {
         let encoded = encode(command(u)?);
-        let position = Position::new(index, 1);
+        let position = LogId::new(index, 1);
         drop(store.execute(position, 1, &encoded));
         let committed = store.commit(position, &LibraryState(Bytes::from_static(b"library")));
         committed.expect("commit should succeed");
@@ -60,7 +60,7 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     within(bound, || {
         let mut other = Store::in_memory().expect("in-memory store should open");
         if other.restore(&mut &snapshot[..]).is_ok() {
-            let upto = Position::new(100, 1);
+            let upto = LogId::new(100, 1);
             let committed = other.commit(upto, &LibraryState::default());
             committed.expect("commit should succeed");
         }

@@ -22,7 +22,7 @@ pub(super) struct Call {
     /// The time on the replica's monotonic clock.
     at: u64,
     /// The command's timeout.
-    pub(super) within: Duration,
+    pub(super) timeout: Duration,
     /// The number of snapshot installations that the replica had started.
     installs: u64,
     /// The replica's term.
@@ -38,8 +38,8 @@ pub(super) struct Call {
 
 impl Call {
     /// Returns this call with a different timeout.
-    pub(super) fn with_timeout(self, within: Duration) -> Self {
-        Self { within, ..self }
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Returns this request, optionally restricted to one term.
@@ -62,7 +62,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 start: host.start,
             },
             at: host.clock.shows(self.now),
-            within: host.setup.engine.timeout,
+            timeout: host.setup.engine.timeout,
             installs: running.installs(),
             term: running.raft().term(),
             version: self.ledger.open().upgrade.version,
@@ -81,14 +81,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             else {
                 continue;
             };
-            let is_late = Duration::from_nanos(now.at - then.at) >= then.within;
+            let is_late = Duration::from_nanos(now.at - then.at) >= then.timeout;
             let is_true = match error {
                 ProposeError::Unknown(UnknownCause::Timeout) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
                 // A witness does not accept commands.
                 ProposeError::NoLeader if self.hosts[&then.incarnation.id].setup.is_witness => true,
                 ProposeError::NoLeader | ProposeError::Rejected(_) => is_late,
-                ProposeError::OtherTerm { wanted, current } => {
+                ProposeError::TermMismatch { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }
                 ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,

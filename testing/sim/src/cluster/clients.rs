@@ -7,7 +7,7 @@ use std::time::Duration;
 use little_raft::Pending;
 use little_raft::error::{ProposeError, ReadError, UnknownCause};
 use little_raft::raw::{Bytes, RawStateMachine};
-use little_raft::request::{Once, Session};
+use little_raft::request::{RequestId, Session};
 use little_raft_core::{Codec, EntryKind};
 use little_raft_engine::{EngineInput, Responder, SessionCommand, Submission, Waiter};
 
@@ -24,7 +24,7 @@ use crate::report::Violation;
 const SMALL_SESSION_LIMIT: usize = 3;
 
 /// Picks the cluster's session limit, which is either large or very small.
-pub(super) fn sessions_max(random: &mut Random) -> usize {
+pub(super) fn max_sessions(random: &mut Random) -> usize {
     if random.chance(500) {
         4_096
     } else {
@@ -40,9 +40,9 @@ pub(super) enum Operation<M: RawStateMachine> {
         term: Option<u64>,
         pending: Pending<M::Response, ProposeError>,
     },
-    Once {
+    RequestId {
         tag: u64,
-        once: Once,
+        request_id: RequestId,
         command: Bytes,
         pending: Pending<M::Response, ProposeError>,
     },
@@ -76,11 +76,11 @@ pub(super) struct Clients<M: RawStateMachine> {
     pub(super) errors: Vec<(Call, ProposeError)>,
     session: Option<Session>,
     /// The cluster's session limit.
-    pub(super) sessions_max: usize,
+    pub(super) max_sessions: usize,
     /// Whether some commands need the new version of a rolling upgrade.
     upgrades: bool,
     /// Commands with an unknown outcome, to be retried.
-    again: Vec<(u64, Once, Bytes)>,
+    again: Vec<(u64, RequestId, Bytes)>,
     pub(super) counts: Counts,
     /// The number of bytes by which commands are enlarged.
     pub(super) padding: usize,
@@ -104,7 +104,7 @@ pub(super) struct Counts {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Clients<M> {
-    pub(super) fn new(ledger: SharedLedger, sessions_max: usize, upgrades: bool) -> Self {
+    pub(super) fn new(ledger: SharedLedger, max_sessions: usize, upgrades: bool) -> Self {
         Self {
             upgrades,
             open: Vec::new(),
@@ -117,7 +117,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             calls: BTreeMap::new(),
             errors: Vec::new(),
             session: None,
-            sessions_max,
+            max_sessions,
             again: Vec::new(),
             counts: Counts::default(),
             padding: 0,
@@ -137,7 +137,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.query_leader(),
             0..=1 => self.read_by_token(random),
-            3..=6 if has_sessions => self.once(random, workload),
+            3..=6 if has_sessions => self.request_id(random, workload),
             _ => {
                 let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
                 let call = if random.chance(200) { impatient } else { call };
@@ -219,14 +219,14 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         let (tag, (answer, pending)) = (self.tag(), Responder::new());
         let mut proposal =
             Submission::command(padded(tag, &workload(random), self.padding), answer);
-        (proposal.term, proposal.within) = (term, Some(call.within));
+        (proposal.term, proposal.timeout) = (term, Some(call.timeout));
         self.calls.insert(tag, call.only_in(term));
         let operation = Operation::Command { tag, term, pending };
         (EngineInput::Propose(proposal), operation)
     }
 
     /// Returns a new or retried session command, or a session registration.
-    fn once(
+    fn request_id(
         &mut self,
         random: &mut Random,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
@@ -239,24 +239,24 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
             return (EngineInput::Propose(proposal), Operation::Register(pending));
         };
-        let (tag, once, command) = match self.again.pop() {
+        let (tag, request_id, command) = match self.again.pop() {
             Some(again) => {
                 self.counts.retries += 1;
                 again
             }
             None => {
-                let once = session.once();
+                let request_id = session.next_request_id();
                 let tag = self.tag();
-                (tag, once, tagged(tag, &workload(random)))
+                (tag, request_id, tagged(tag, &workload(random)))
             }
         };
         let (answer, pending) = Responder::new();
-        let payload = SessionCommand::Once(once, command.clone());
+        let payload = SessionCommand::RequestId(request_id, command.clone());
         let waiter = Waiter::Response(answer);
         let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);
-        let operation = Operation::Once {
+        let operation = Operation::RequestId {
             tag,
-            once,
+            request_id,
             command,
             pending,
         };
@@ -285,28 +285,30 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 }
                 Err(error) => self.failed(&[tag], error),
             },
-            Operation::Once {
+            Operation::RequestId {
                 tag,
-                once,
+                request_id,
                 command,
                 pending,
             } => match pending.wait() {
                 Ok(response) => {
                     self.applied(tag, &response);
-                    self.session.iter_mut().for_each(|known| known.settle(once));
+                    self.session
+                        .iter_mut()
+                        .for_each(|known| known.acknowledge(request_id));
                 }
                 // This error does not indicate whether an earlier attempt was applied.
                 Err(ProposeError::SessionExpired { session }) => {
                     self.reached.push("session expired");
                     self.session.take_if(|known| known.id() == session);
-                    if self.sessions_max > SMALL_SESSION_LIMIT {
+                    if self.max_sessions > SMALL_SESSION_LIMIT {
                         let text = format!(
                             "session {session} expired although the session limit was not reached"
                         );
                         self.violate("sessions", text);
                     }
                 }
-                Err(_) => self.again.push((tag, once, command)),
+                Err(_) => self.again.push((tag, request_id, command)),
             },
             Operation::Register(pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
@@ -397,7 +399,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         if let ProposeError::UpgradeRequired { .. } = error {
             self.reached.push(upgrade::REJECTED);
         }
-        if let ProposeError::OtherTerm { .. } = error {
+        if let ProposeError::TermMismatch { .. } = error {
             self.reached.push("conditional command rejected");
         }
         self.errors.push((self.calls[&tags[0]], error.clone()));
@@ -446,7 +448,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
 impl<M: RawStateMachine> Operation<M> {
     fn is_ready(&self) -> bool {
         match self {
-            Self::Command { pending, .. } | Self::Once { pending, .. } => pending.is_ready(),
+            Self::Command { pending, .. } | Self::RequestId { pending, .. } => pending.is_ready(),
             Self::Register(pending) => pending.is_ready(),
             Self::Newest { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),

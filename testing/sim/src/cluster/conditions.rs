@@ -12,7 +12,7 @@ use super::world::World;
 /// A pending membership change.
 pub(super) struct Change {
     /// The membership version that the change requires, if any.
-    pub(super) expecting: Option<u64>,
+    pub(super) if_version: Option<u64>,
     /// Whether a new member replaces another one.
     pub(super) replaces: bool,
     pub(super) pending: Pending<Membership, MembersError>,
@@ -42,7 +42,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.changes = open;
         for ended in ended {
             let Change {
-                expecting,
+                if_version,
                 replaces,
                 pending,
             } = ended;
@@ -54,7 +54,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if replaces {
                 self.reach("member replaced");
             }
-            let Some(version) = expecting else { continue };
+            let Some(version) = if_version else { continue };
             self.reach("conditional membership change applied");
             if !self.changed.insert(version) {
                 let text = format!(

@@ -26,12 +26,12 @@ pub(super) struct Environment {
     /// The maximum time before a crashed replica restarts.
     pub(super) down_max: u64,
     pub(super) fault_every: u64,
-    message_bytes_max: usize,
-    in_flight_bytes_max: usize,
-    in_flight_messages_max: usize,
-    uncommitted_bytes_max: usize,
-    cache_bytes_max: usize,
-    apply_bytes_max: usize,
+    max_message_bytes: usize,
+    max_in_flight_bytes: usize,
+    max_in_flight_messages: usize,
+    max_uncommitted_bytes: usize,
+    max_cache_bytes: usize,
+    max_apply_bytes: usize,
 }
 
 impl Environment {
@@ -48,12 +48,12 @@ impl Environment {
             flush_max: random.pick(&[1, 1, 10]) * MILLI,
             down_max: random.pick(&[20, 200, 2_000]) * MILLI,
             fault_every: random.pick(&[200, 500, 900]) * MILLI,
-            message_bytes_max: random.pick(&[1, 200, 4 << 10]),
-            in_flight_bytes_max: random.pick(&[500, 16 << 10]),
-            in_flight_messages_max: random.pick(&[1, 2, 8]),
-            uncommitted_bytes_max: random.pick(&[1_000, 10_000, 1 << 20]),
-            cache_bytes_max: random.pick(&[0, 300, 8 << 10]),
-            apply_bytes_max: random.pick(&[1, 200, 2 << 10]),
+            max_message_bytes: random.pick(&[1, 200, 4 << 10]),
+            max_in_flight_bytes: random.pick(&[500, 16 << 10]),
+            max_in_flight_messages: random.pick(&[1, 2, 8]),
+            max_uncommitted_bytes: random.pick(&[1_000, 10_000, 1 << 20]),
+            max_cache_bytes: random.pick(&[0, 300, 8 << 10]),
+            max_apply_bytes: random.pick(&[1, 200, 2 << 10]),
             read_max: if is_symmetric {
                 MILLI
             } else {
@@ -73,22 +73,22 @@ impl Environment {
 
     /// Returns whether the limit on uncommitted bytes is low enough for the clients to reach it.
     pub(super) fn has_little_room(&self) -> bool {
-        self.uncommitted_bytes_max < 1 << 20
+        self.max_uncommitted_bytes < 1 << 20
     }
 
     /// Returns whether the entry cache is disabled, so that committed entries are read from disk.
     pub(super) fn has_no_cache(&self) -> bool {
-        self.cache_bytes_max == 0
+        self.max_cache_bytes == 0
     }
 
     pub(super) fn limit(&self, config: Config) -> Config {
         Config {
-            message_bytes_max: self.message_bytes_max,
-            in_flight_bytes_max: self.in_flight_bytes_max,
-            in_flight_messages_max: self.in_flight_messages_max,
-            uncommitted_bytes_max: self.uncommitted_bytes_max,
-            cache_bytes_max: self.cache_bytes_max,
-            apply_bytes_max: self.apply_bytes_max,
+            max_message_bytes: self.max_message_bytes,
+            max_in_flight_bytes: self.max_in_flight_bytes,
+            max_in_flight_messages: self.max_in_flight_messages,
+            max_uncommitted_bytes: self.max_uncommitted_bytes,
+            max_cache_bytes: self.max_cache_bytes,
+            max_apply_bytes: self.max_apply_bytes,
             ..config
         }
     }

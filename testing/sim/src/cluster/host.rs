@@ -40,7 +40,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
-    pub(super) wake_at: Option<u64>,
+    pub(super) next_deadline: Option<u64>,
     pub(super) clock: Clock,
     /// The offset of its wall clock from the simulated time.
     pub(super) wall_offset: u64,
@@ -79,7 +79,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.
-                held_bytes_max: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
+                max_held_bytes: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
                 // The digest interval must span several heartbeats, so that followers can catch up
                 // between two digest comparisons. Followers learn the commit index only from the
                 // next heartbeat.
@@ -94,7 +94,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     .snapshot_entries
                     .unwrap_or(random.pick(&SNAPSHOT_ENTRIES)),
                 snapshot_bytes: sizes.pick(&[(0, 1 << 10), (1 << 10, 1 << 20)]),
-                sessions_max: self.clients.sessions_max,
+                max_sessions: self.clients.max_sessions,
             },
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
@@ -115,7 +115,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             node: None,
             start: 0,
             busy: BTreeSet::new(),
-            wake_at: None,
+            next_deadline: None,
             clock: Clock::generate(self.drift, random),
             wall_offset: 0,
             read_round: 0,

@@ -8,7 +8,7 @@ use little_raft::cluster::ReplicaId;
 use little_raft::error::StopReason;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::message::{Body, RequestVote, VoteKind};
-use little_raft_core::{Change, Input, Position, Role};
+use little_raft_core::{Change, Input, LogId, Role};
 use little_raft_engine::{ChangeRequest, EngineInput, Responder};
 use little_raft_node::NodeInput;
 
@@ -174,7 +174,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 kind: self
                     .random
                     .pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),
-                last: Position::new(highest, highest),
+                last: LogId::new(highest, highest),
             });
         }
         self.reach("forged message delivered");
@@ -360,8 +360,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         changes.extend(self.other_part(&members));
         let expects = self.random.chance(500);
-        let expecting = expects.then(|| version + self.random.below(2));
-        self.propose_change(id, changes, expecting);
+        let if_version = expects.then(|| version + self.random.below(2));
+        self.propose_change(id, changes, if_version);
     }
 
     /// Picks a random change to a member's role or priority.
@@ -372,7 +372,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let id = ReplicaId(self.random.pick(members));
         Some(match self.random.below(5) {
             // Simulates a request from a corrupted clone of the member.
-            4 => Change::Readmit(id, Position::default()),
+            4 => Change::Readmit(id, LogId::default()),
             0 => Change::SetRole(id, Role::Learner),
             1 => Change::SetRole(id, Role::Voter),
             _ => Change::SetPriority(id, self.random.below(3) as u32),
@@ -411,20 +411,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         new
     }
 
-    pub(super) fn propose_change(&mut self, by: u64, changes: Vec<Change>, expecting: Option<u64>) {
+    pub(super) fn propose_change(
+        &mut self,
+        by: u64,
+        changes: Vec<Change>,
+        if_version: Option<u64>,
+    ) {
         let (answer, pending) = Responder::new();
         let replaces = changes
             .iter()
             .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));
         let request = ChangeRequest {
             changes,
-            expecting,
-            within: Duration::from_secs(5),
+            if_version,
+            timeout: Duration::from_secs(5),
             awaits_voters: self.random.chance(700),
             answer,
         };
         self.changes.push(conditions::Change {
-            expecting,
+            if_version,
             replaces,
             pending,
         });

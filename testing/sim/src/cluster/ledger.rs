@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft::raw::{Bytes, Position};
+use little_raft::raw::{Bytes, LogId};
 
 use super::upgrade::Observed;
 use crate::report::Violation;
@@ -125,10 +125,10 @@ impl Ledger {
     }
 
     /// Returns the log position and response of a command, if it was applied.
-    pub(super) fn find(&self, tag: u64) -> Option<(Position, &str)> {
+    pub(super) fn find(&self, tag: u64) -> Option<(LogId, &str)> {
         let place = self.places.get(&tag)?;
         let (_, Applied { term, response, .. }) = self.applied.get(place)?;
-        Some((Position::new(*place, *term), response))
+        Some((LogId::new(*place, *term), response))
     }
 
     /// Returns a command in readable form, if it was applied.

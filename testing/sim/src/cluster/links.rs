@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use little_raft_core::Message;
-use little_raft_core::message::Class;
+use little_raft_core::message::MessageClass;
 
 use crate::clock::{MILLI, SECOND};
 use crate::random::Random;
@@ -32,7 +32,7 @@ struct Link {
     /// When all messages so far will have been transmitted.
     free_at: u64,
     /// The same for each class.
-    classes: BTreeMap<Class, u64>,
+    classes: BTreeMap<MessageClass, u64>,
 }
 
 /// The size of the largest message that passes a blackhole.

@@ -34,7 +34,7 @@ pub(super) enum DataLoss {
     /// The replica has detected corruption, and its repair is in progress.
     Corrupt(u64),
     /// The replica has restarted empty and has not been promoted to voter yet.
-    Healing(u64),
+    Repairing(u64),
     /// The replica is waiting to be removed.
     Lost(u64),
     /// This replica replaces the lost one.
@@ -121,7 +121,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.kill(id);
         self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
         self.give_new_directory(id);
-        self.data_loss = Some(DataLoss::Healing(id));
+        self.data_loss = Some(DataLoss::Repairing(id));
     }
 
     /// Chooses the id of the data directory that a replica creates if it starts without a log.
@@ -130,7 +130,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.host(id).setup.bootstrap.directory_id = self.random.next() | 1;
         } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.is_moved_aside(id) {
             self.give_new_directory(id);
-            self.data_loss = Some(DataLoss::Healing(id));
+            self.data_loss = Some(DataLoss::Repairing(id));
         }
     }
 
@@ -157,7 +157,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn may_lose_again(&self, id: u64) -> bool {
         let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
         let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
-        self.data_loss == Some(DataLoss::Healing(id)) && is_unbound
+        self.data_loss == Some(DataLoss::Repairing(id)) && is_unbound
     }
 
     /// Corrupts the new data directory of a member that is being repaired.
@@ -205,7 +205,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Detects the end of a repair. Called after each step.
     pub(super) fn poll_repair(&mut self) {
-        let Some(DataLoss::Corrupt(id) | DataLoss::Healing(id)) = self.data_loss else {
+        let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.data_loss else {
             return;
         };
         let members = self.checks.members();
@@ -217,7 +217,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         };
         let directory_id = self.hosts[&id].setup.bootstrap.directory_id;
-        let is_healing = self.data_loss == Some(DataLoss::Healing(id));
+        let is_healing = self.data_loss == Some(DataLoss::Repairing(id));
         if !is_healing || own.directory_id != Some(directory_id) {
             return;
         }
@@ -345,7 +345,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_busy = !self.changes.is_empty() || members.is_empty();
         match self.data_loss {
-            None | Some(DataLoss::Corrupted(..) | DataLoss::Corrupt(_) | DataLoss::Healing(_)) => {
+            None
+            | Some(DataLoss::Corrupted(..) | DataLoss::Corrupt(_) | DataLoss::Repairing(_)) => {
                 return;
             }
             _ if is_busy => {}

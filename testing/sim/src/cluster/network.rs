@@ -196,8 +196,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (answer, pending) = Responder::new();
         let request = ChangeRequest {
             changes: vec![Change::Add(joiner)],
-            expecting: None,
-            within: little_raft_engine::JOIN_TIMEOUT,
+            if_version: None,
+            timeout: little_raft_engine::JOIN_TIMEOUT,
             awaits_voters: false,
             answer,
         };

@@ -189,14 +189,14 @@ impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> Host<N>
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn new_node(&self, id: u64, disk: &SimDisk) -> AnyNode<M> {
-        let (bootstrap, healing) = (self.plan_bootstrap(id), self.healing_on(id, disk));
+        let (bootstrap, repairer) = (self.plan_bootstrap(id), self.healing_on(id, disk));
         let observer = Observer::new(ReplicaId(id), None);
-        let status = SharedStatus::new(ReplicaId(id), self.timing, observer, healing.is_some());
+        let status = SharedStatus::new(ReplicaId(id), self.timing, observer, repairer.is_some());
         let status = Arc::new(status);
         if self.hosts[&id].setup.is_witness {
-            AnyNode::Witness(Box::new(Node::new(bootstrap, healing, status)))
+            AnyNode::Witness(Box::new(Node::new(bootstrap, repairer, status)))
         } else {
-            AnyNode::Full(Box::new(Node::new(bootstrap, healing, status)))
+            AnyNode::Full(Box::new(Node::new(bootstrap, repairer, status)))
         }
     }
 
@@ -288,6 +288,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             self.give(id, input);
         }
-        status.last > 0
+        status.last_index > 0
     }
 }

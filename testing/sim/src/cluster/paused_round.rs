@@ -22,8 +22,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let host = self.hosts.get_mut(&id).expect("replica should be running");
         let begins = round > host.read_round;
         host.read_round = host.read_round.max(round);
-        let may_be = self.injects_faults && self.faults.allows(Fault::Pause);
-        if !begins || !may_be || !self.random.chance(10) {
+        let matches_directory = self.injects_faults && self.faults.allows(Fault::Pause);
+        if !begins || !matches_directory || !self.random.chance(10) {
             return;
         }
         self.log_event(format!("{id} is paused during a read confirmation round"));

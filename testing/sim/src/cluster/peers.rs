@@ -7,7 +7,7 @@ use std::io::{self, Cursor, Read};
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
 use little_raft_engine::SourceRequest;
-use little_raft_node::{Demotion, HealError, PeerReply, Peers};
+use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
 use super::any_replica::AnyReplica;
 use super::disk_faults::is_foreign;
@@ -64,14 +64,14 @@ impl<M: RawStateMachine<Response: Debug>> SimPeers<'_, '_, M> {
         }
     }
 
-    fn replica(&self, peer: &Member) -> Result<&AnyReplica<M>, HealError> {
+    fn replica(&self, peer: &Member) -> Result<&AnyReplica<M>, RepairError> {
         let replica = self.world.reachable(self.id, peer.id.0);
-        replica.ok_or_else(|| HealError::Waiting("it is unreachable".into()))
+        replica.ok_or_else(|| RepairError::Waiting("it is unreachable".into()))
     }
 }
 
 impl<M: RawStateMachine<Response: Debug>> Peers for &SimPeers<'_, '_, M> {
-    fn peer_info(&self, peer: &Member) -> Result<PeerReply, HealError> {
+    fn peer_info(&self, peer: &Member) -> Result<PeerReply, RepairError> {
         Ok(self.replica(peer)?.peer_info())
     }
 
@@ -81,23 +81,23 @@ impl<M: RawStateMachine<Response: Debug>> Peers for &SimPeers<'_, '_, M> {
         is_caught_up.then(|| self.committed_members(replica))
     }
 
-    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), HealError> {
+    fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), RepairError> {
         if self.is_demoted {
             return Ok(());
         }
         let members = &self.committed_members(self.replica(peer)?);
         if !demotion.is_for(members) {
-            return Err(HealError::Waiting("it belongs to another cluster".into()));
+            return Err(RepairError::Waiting("it belongs to another cluster".into()));
         }
         if members.member(demotion.id).is_none() {
-            return Err(HealError::Rejected("it is not a member".into()));
+            return Err(RepairError::Rejected("it is not a member".into()));
         }
         self.request.borrow_mut().get_or_insert(DemotionRequest {
             peer: peer.id.0,
             demotion: demotion.clone(),
             version: members.version,
         });
-        Err(HealError::Waiting("the demotion is not committed".into()))
+        Err(RepairError::Waiting("the demotion is not committed".into()))
     }
 
     fn download(

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use little_raft::Context;
-use little_raft::raw::{Encoding, LeaderQuery, LibraryState, Position, RawStateMachine, Stager};
+use little_raft::raw::{Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager};
 use little_raft_core::Codec;
 use little_raft_engine::raw::Kind;
 use little_raft_wal::Disk;
@@ -147,16 +147,16 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         Ok(())
     }
 
-    fn wake_at(&self) -> Option<SystemTime> {
-        self.machine.wake_at()
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.machine.next_deadline()
     }
 
-    fn wake(&mut self, context: &Context) {
-        self.machine.wake(context);
+    fn on_timer(&mut self, context: &Context) {
+        self.machine.on_timer(context);
     }
 
     /// Returns the query's read index, so that the client can check it.
-    fn answer(&self, query: &LeaderQuery) -> Bytes {
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         query.index.to_bytes()
     }
 
@@ -172,13 +172,15 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
         probe.version
     }
 
-    fn commit(probe: &mut Self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(probe: &mut Self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let Some(kept) = &mut probe.kept else {
             return M::Kind::commit(&mut probe.machine, upto, library);
         };
         kept.commit(upto, library, &probe.machine)?;
         let stager = probe.stager.as_ref();
-        stager.map_or(Ok(()), |stager| stager.remove_to(kept.durable().0.index))
+        stager.map_or(Ok(()), |stager| {
+            stager.remove_up_to(kept.last_persisted().0.index)
+        })
     }
 
     fn sync(probe: &mut Self) -> io::Result<()> {
@@ -193,8 +195,8 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
         Some(Arc::new(probe.stager.clone()?))
     }
 
-    fn durable(probe: &Self) -> Option<(Position, LibraryState)> {
-        let kept = probe.kept.as_ref().map(Stored::durable);
-        kept.or_else(|| M::Kind::durable(&probe.machine))
+    fn last_persisted(probe: &Self) -> Option<(LogId, LibraryState)> {
+        let kept = probe.kept.as_ref().map(Stored::last_persisted);
+        kept.or_else(|| M::Kind::last_persisted(&probe.machine))
     }
 }

@@ -18,9 +18,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Returns the progress of a replica that started at `began`. Until the replica's first contact
-    /// with the cluster, the core reports `began` as the time of last contact.
-    pub(super) fn of(raft: &Raft, began: u64) -> Self {
+    /// Returns the progress of a replica that started at `started_at`. Until the replica's first contact
+    /// with the cluster, the core reports `started_at` as the time of last contact.
+    pub(super) fn of(raft: &Raft, started_at: u64) -> Self {
         let contact = raft.last_contact();
         Self {
             state: raft.state(),
@@ -29,7 +29,7 @@ impl Progress {
             last: raft.last().index,
             durable: raft.durable(),
             committed: raft.committed(),
-            contact: if contact > began { contact } else { 0 },
+            contact: if contact > started_at { contact } else { 0 },
         }
     }
 }

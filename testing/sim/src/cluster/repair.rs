@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft::Pending;
-use little_raft::config::HealingOptions;
+use little_raft::config::RepairOptions;
 use little_raft::error::MembersError;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{Change, Membership, ReplicaId};
 use little_raft_engine::{ChangeRequest, EngineInput, Responder};
-use little_raft_node::{Corruption, HealError, Healing, Step};
+use little_raft_node::{Corruption, RepairError, Repairer, Step};
 
 use super::any_replica::AnyReplica;
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};
@@ -24,26 +24,26 @@ use crate::clock::MILLI;
 
 /// A repair that a stopped member is attempting.
 pub(super) struct Repair {
-    pub(super) began: u64,
+    pub(super) started_at: u64,
     demotion: Option<Pending<Membership, MembersError>>,
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the settings for repairs of this host, if self-healing is enabled.
-    pub(super) fn healing(&self, id: u64) -> Option<Healing> {
+    pub(super) fn repairer(&self, id: u64) -> Option<Repairer> {
         self.healing_on(id, &self.hosts[&id].disk)
     }
 
-    pub(super) fn healing_on(&self, id: u64, disk: &SimDisk) -> Option<Healing> {
+    pub(super) fn healing_on(&self, id: u64, disk: &SimDisk) -> Option<Repairer> {
         // A run has far more faults than the default daily limit allows.
-        let mut options = HealingOptions::default();
+        let mut options = RepairOptions::default();
         options.repairs_per_day = 1_000;
-        self.hosts[&id].setup.heals.then(|| Healing {
+        self.hosts[&id].setup.heals.then(|| Repairer {
             replica: Some(ReplicaId(id)),
             log_dir: LOG_DIR.into(),
             state: vec![MACHINE_DIR.into()],
             options,
-            ..Healing::on(Arc::new(disk.clone()), DATA_DIR)
+            ..Repairer::on(Arc::new(disk.clone()), DATA_DIR)
         })
     }
 
@@ -51,7 +51,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.log_event(format!("{id} begins a repair: {corruption:?}"));
         let running = self.hosts[&id].running.as_ref();
         self.send_from(id, running.map_or(Vec::new(), AnyReplica::stop_notices));
-        let began = self.now;
+        let started_at = self.now;
         let host = self.host(id);
         if let Some(running) = host.running.take() {
             host.node = Some(running.into_node(corruption.stop_reason()));
@@ -61,7 +61,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             node.repair(corruption);
         }
         host.repair = Some(Repair {
-            began,
+            started_at,
             demotion: None,
         });
         let start = host.start;
@@ -156,8 +156,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (answer, pending) = Responder::new();
         let change = ChangeRequest {
             changes: vec![Change::Readmit(request.demotion.id, request.demotion.last)],
-            expecting: Some(request.version),
-            within: Duration::from_secs(2),
+            if_version: Some(request.version),
+            timeout: Duration::from_secs(2),
             awaits_voters: false,
             answer,
         };
@@ -172,7 +172,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             "corrupted data moved aside"
         };
         self.reach(what);
-        if self.disks.is_some() && self.now > repair.began + 30 * self.election_nanos() {
+        if self.disks.is_some() && self.now > repair.started_at + 30 * self.election_nanos() {
             self.reach("repair waited more than 30 election timeouts");
         }
         self.log_event(format!("{id}: {what}"));
@@ -185,7 +185,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Handles a repair that has failed permanently.
-    fn abandon_repair(&mut self, id: u64, error: &HealError) {
+    fn abandon_repair(&mut self, id: u64, error: &RepairError) {
         self.log_event(format!("{id} cannot be repaired: {error}"));
         self.host(id).last_error = error.to_string();
         if self.disks.is_some() {

@@ -101,7 +101,7 @@ pub(super) struct Replica<M: RawStateMachine> {
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
-    began: u64,
+    started_at: u64,
     inbox: VecDeque<NodeInput<M>>,
     /// Whether a deadline has passed.
     is_woken: bool,
@@ -206,7 +206,7 @@ impl<M: RawStateMachine> Replica<M> {
             markers: skip_markers(disk),
             poison: Some(poison).filter(|it| !it.is_empty()),
             chunk_bytes: setup.chunk_bytes,
-            began: now.monotonic,
+            started_at: now.monotonic,
             inbox: VecDeque::new(),
             is_woken: false,
             writes: Vec::new(),
@@ -235,7 +235,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        Progress::of(self.raft(), self.began)
+        Progress::of(self.raft(), self.started_at)
     }
 
     pub(super) fn wake(&mut self) {
@@ -349,7 +349,7 @@ impl<M: RawStateMachine> Replica<M> {
         };
         let election = self.raft().config().timing.election.min(election_before);
         output.deserted = outputs.events.iter().find_map(|event| match event {
-            Event::Raft(RaftEvent::Campaigns(Campaign::Silence(leader, time)))
+            Event::Raft(RaftEvent::ElectionStarted(Campaign::Silence(leader, time)))
                 if *time < election =>
             {
                 *leader

@@ -91,10 +91,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let wake = running
             .deadline()
             .and_then(|deadline| host.clock.reaches(deadline));
-        let earlier = wake.filter(|wake| host.wake_at.is_none_or(|scheduled| *wake < scheduled));
+        let earlier =
+            wake.filter(|wake| host.next_deadline.is_none_or(|scheduled| *wake < scheduled));
         // A busy engine needs no wake-up event, because it checks its deadline each time it runs.
         if let Some(wake) = earlier.filter(|_| !host.busy.contains(&Part::Core)) {
-            host.wake_at = Some(wake);
+            host.next_deadline = Some(wake);
             todo.push((
                 wake.saturating_sub(self.now),
                 SimEvent::Wake {

@@ -61,7 +61,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         else {
             return Ok(());
         };
-        let began = self.now;
+        let started_at = self.now;
         self.request_command(leader);
         self.pass(100 * MILLI)?;
         let earlier = self.checks.newest_time();
@@ -74,7 +74,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.request_command(id);
         }
         self.pass(SECOND)?;
-        let passed = self.now - began;
+        let passed = self.now - started_at;
         let gone = self.checks.newest_time().saturating_sub(earlier);
         if gone > passed * 5 / 4 + SECOND {
             let seconds = gone / SECOND;

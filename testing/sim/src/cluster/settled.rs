@@ -37,7 +37,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         // The leader ignores a member whose data directory was wiped, regardless of its term.
         let is_member = |config: &Config| {
             let member = newest.membership().member(config.id);
-            member.is_some_and(|member| member.may_be(config.directory_id))
+            member.is_some_and(|member| member.matches_directory(config.directory_id))
         };
         let mut members = ours.iter().filter(|replica| is_member(replica.config()));
         let is_deposed = members.any(|replica| replica.term() > newest.term());
@@ -149,7 +149,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
             return format!("replica {id} has not been removed or promoted yet");
         }
-        if let Some(DataLoss::Corrupt(id) | DataLoss::Healing(id)) = self.data_loss {
+        if let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.data_loss {
             let error = &self.hosts[&id].last_error;
             return format!("replica {id} has not been repaired: {error}");
         }

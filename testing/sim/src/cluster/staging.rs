@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use little_raft::raw::{Position, Stager};
+use little_raft::raw::{LogId, Stager};
 use little_raft_wal::Disk;
 
 use super::disk::{MACHINE_DIR, SimDisk};
@@ -17,7 +17,7 @@ pub(super) struct SimStager(pub(super) SimDisk);
 impl Stager for SimStager {
     /// This runs on another thread, but stays deterministic because it uses the disk only after the
     /// end of the stream, when the simulator's thread is waiting for it.
-    fn stage(&self, position: Position, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
+    fn stage(&self, position: LogId, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
         let name = format!("{}-{:x}.tmp", position.index, hash(0, &bytes));
@@ -38,7 +38,7 @@ impl SimStager {
     }
 
     /// Deletes the staged snapshots that a durable state at `index` has made obsolete.
-    pub(super) fn remove_to(&self, index: u64) -> io::Result<()> {
+    pub(super) fn remove_up_to(&self, index: u64) -> io::Result<()> {
         for name in self.0.list(MACHINE_DIR.as_ref())? {
             let staged = name
                 .split_once('-')

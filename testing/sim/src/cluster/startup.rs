@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.random.next(),
         );
         host.busy.clear();
-        host.wake_at = None;
+        host.next_deadline = None;
         host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
         self.note_failed_reads(id, "read error while running");
@@ -121,8 +121,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Occasionally schedules a power failure during startup.
     pub(super) fn maybe_fail_power(&mut self, id: u64) {
-        let may_be = self.injects_faults && self.faults.allows(Fault::PowerCut);
-        if may_be && self.random.chance(100) {
+        let matches_directory = self.injects_faults && self.faults.allows(Fault::PowerCut);
+        if matches_directory && self.random.chance(100) {
             let after = self.random.below(20);
             self.hosts[&id].disk.fail_after(after, Failure::Power);
         }
@@ -130,7 +130,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn machine(&self, id: u64, disk: &SimDisk) -> io::Result<Probe<M>> {
         let machine = (self.make)(disk)?;
-        let is_in_memory = M::Kind::durable(&machine).is_none();
+        let is_in_memory = M::Kind::last_persisted(&machine).is_none();
         let start = self.hosts[&id].start;
         let (incarnation, version) = (Incarnation { id, start }, self.binary_version(id));
         let machine = Probe::new(

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft::raw::{LibraryState, Position, RawStateMachine, Snapshot as _};
+use little_raft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
 use little_raft_core::{Codec, DecodeError};
 use little_raft_wal::Disk;
 
@@ -17,7 +17,7 @@ const CHECKSUM_BYTES: usize = 8;
 pub(super) struct Stored {
     disk: SimDisk,
     /// The state that survives a crash.
-    stored: (Position, LibraryState),
+    stored: (LogId, LibraryState),
     /// The number of commits between two writes of the state.
     every: u64,
     since: u64,
@@ -53,13 +53,13 @@ impl Stored {
         Ok(kept)
     }
 
-    pub(super) fn durable(&self) -> (Position, LibraryState) {
+    pub(super) fn last_persisted(&self) -> (LogId, LibraryState) {
         self.stored.clone()
     }
 
     pub(super) fn commit<M: RawStateMachine>(
         &mut self,
-        upto: Position,
+        upto: LogId,
         library: &LibraryState,
         machine: &M,
     ) -> io::Result<()> {
@@ -82,7 +82,7 @@ impl Stored {
     }
 }
 
-fn encode(upto: Position, library: &LibraryState, state: Vec<u8>) -> BytesMut {
+fn encode(upto: LogId, library: &LibraryState, state: Vec<u8>) -> BytesMut {
     let mut content = BytesMut::new();
     upto.encode(&mut content);
     library.0.encode(&mut content);
@@ -93,14 +93,14 @@ fn encode(upto: Position, library: &LibraryState, state: Vec<u8>) -> BytesMut {
     bytes
 }
 
-fn parse(mut bytes: Bytes) -> Result<(Position, Bytes, Bytes), DecodeError> {
+fn parse(mut bytes: Bytes) -> Result<(LogId, Bytes, Bytes), DecodeError> {
     let checksum = bytes.try_get_u64_le().unwrap_or_default();
     if hash(0, &bytes) != checksum {
         return Err(DecodeError::Short("the checksum"));
     }
     let bytes = &mut bytes;
     Ok((
-        Position::decode(bytes)?,
+        LogId::decode(bytes)?,
         Bytes::decode(bytes)?,
         Bytes::decode(bytes)?,
     ))

@@ -13,7 +13,7 @@ use little_raft_engine::identity::cluster_id;
 use little_raft_tools::record::playback::Record;
 
 use super::checks::Checks;
-use super::clients::{Clients, sessions_max};
+use super::clients::{Clients, max_sessions};
 use super::cloned_replica::ClonedReplica;
 use super::conditions::Change;
 use super::disk::SimDisk;
@@ -202,7 +202,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         let timing = generate_timing(&mut random);
         let drift = generate_drift(&mut random);
         let leases = random.chance(300).then(|| leases(drift));
-        let sessions_max = sessions_max(&mut random);
+        let max_sessions = max_sessions(&mut random);
         let ledger = SharedLedger::default();
         // Use a separate random number generator for witnesses, so that selecting them does not
         // change the random sequence of runs that have no witnesses.
@@ -233,7 +233,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             environment,
             cut: BTreeSet::new(),
             links: None,
-            clients: Clients::new(ledger.clone(), sessions_max, options.upgrade),
+            clients: Clients::new(ledger.clone(), max_sessions, options.upgrade),
             ledger,
             checks: Checks::new(options.disks),
             changes: Vec::new(),
@@ -384,7 +384,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Run { id, start, part } => self.run_part(id, start, part),
             SimEvent::Wake { id, start } => {
                 if let Some(host) = self.host_of(id, start) {
-                    host.wake_at = None;
+                    host.next_deadline = None;
                     self.wake(id);
                 }
             }

@@ -1,7 +1,7 @@
 //! Which data directories and incarnations a replica accepts messages from.
 
 use little_raft_core::message::{Body, RequestVote, VoteKind};
-use little_raft_core::{Change, Membership, Message, Position, Proposal, ReplicaId, Role};
+use little_raft_core::{Change, LogId, Membership, Message, Proposal, ReplicaId, Role};
 
 use super::replica::{Replica, members, members_of, pre_vote, rebound};
 
@@ -112,7 +112,7 @@ fn two_directories_do_not_share_a_vote() {
         let request = RequestVote {
             number: 1,
             kind: VoteKind::Vote,
-            last: Position::new(100, 1),
+            last: LogId::new(100, 1),
             sent: 0,
             estimate: 0,
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use little_raft_core::message::{AppendEntries, Body};
-use little_raft_core::{Input, Membership, Position, RaftEvent, ReplicaId, Vote};
+use little_raft_core::{Input, LogId, Membership, RaftEvent, ReplicaId, Vote};
 
 use super::replica::{Replica, empty_append, from, members, members_of, pre_vote, rebound};
 
@@ -111,8 +111,8 @@ fn divergence_is_reported_once_it_is_durable() {
     let mut replica = Replica::new(members(1));
     replica.append(members(2), 1);
     let (now, raft) = (replica.now(), &mut replica.raft);
-    let at = Position::new(1, 2);
-    let writes = [Position::default(), at].map(|prev| {
+    let at = LogId::new(1, 2);
+    let writes = [LogId::default(), at].map(|prev| {
         let append = AppendEntries {
             prev,
             ..empty_append()
@@ -123,8 +123,8 @@ fn divergence_is_reported_once_it_is_durable() {
         raft.outputs(now).write.expect("hard state should change")
     });
     let reported = writes.map(|write| {
-        let events = replica.step(Input::Flushed(write.number)).events;
-        events.contains(&RaftEvent::Diverged(at))
+        let events = replica.step(Input::Synced(write.number)).events;
+        events.contains(&RaftEvent::ClusterLostEntries(at))
     });
     assert_eq!(reported, [false, true]);
 }
@@ -133,7 +133,7 @@ fn divergence_is_reported_once_it_is_durable() {
 fn leader_can_withdraw_its_report_of_lost_entries() {
     let mut replica = Replica::new(members(1));
     replica.receive(from(2, acknowledged(Some(9))));
-    assert_eq!(replica.hard_state.lost_up_to, Some(Position::new(9, 1)));
+    assert_eq!(replica.hard_state.lost_up_to, Some(LogId::new(9, 1)));
     replica.receive(from(2, acknowledged(None)));
     assert_eq!(replica.hard_state.lost_up_to, None);
 }

@@ -1,7 +1,7 @@
 //! When a replica requests re-admission, and when the leader grants it.
 
 use little_raft_core::message::Body;
-use little_raft_core::{Input, InstanceId, Membership, Message, Position, ReplicaId};
+use little_raft_core::{Input, InstanceId, LogId, Membership, Message, ReplicaId};
 
 use super::replica::{
     INSTANCE, MS, Replica, empty_append, from, members, members_of, pre_vote, rebound,
@@ -73,7 +73,7 @@ fn leader(membership: Membership) -> Replica {
 /// Requests that member 3 replace the directory `of`, and returns whether the leader demotes it
 /// after member 2 has persisted the probe.
 fn demotes(leader: &mut Replica, of: u64) -> bool {
-    let last = Position::default();
+    let last = LogId::default();
     let mut request = from(3, Body::Readmit { of, last });
     request.from_directory_id = 903;
     leader.receive(request.clone());

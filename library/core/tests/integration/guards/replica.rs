@@ -8,8 +8,8 @@ use little_raft_core::message::{
     VoteKind,
 };
 use little_raft_core::{
-    Codec, Config, Entry, EntryKind, HardState, Input, InstanceId, Member, Membership, Message,
-    Now, Position, Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
+    Codec, Config, Entry, EntryKind, HardState, Input, InstanceId, LogId, Member, Membership,
+    Message, Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
 };
 
 use crate::peer::{identity, message};
@@ -58,7 +58,7 @@ pub fn pre_vote(id: u64) -> Message {
     let request = RequestVote {
         number: 1,
         kind: VoteKind::PreVote,
-        last: Position::new(100, 1),
+        last: LogId::new(100, 1),
         sent: 0,
         estimate: 0,
     };
@@ -68,7 +68,7 @@ pub fn pre_vote(id: u64) -> Message {
 pub fn empty_append() -> AppendEntries {
     AppendEntries {
         stamp: Stamp::default(),
-        prev: Position::default(),
+        prev: LogId::default(),
         committed: 0,
         compact_to: 0,
         time: 0,
@@ -150,7 +150,7 @@ impl Replica {
             effects.has_read_index |= outputs.reads.iter().any(|(_, index)| index.is_ok());
             if let Some(write) = outputs.write {
                 self.hard_state = write.hard_state;
-                next = Some(Input::Flushed(write.number));
+                next = Some(Input::Synced(write.number));
             }
         }
         effects
@@ -169,7 +169,7 @@ impl Replica {
     pub fn append(&mut self, membership: Membership, committed: u64) {
         let prev = self.raft.last();
         let entry = Entry {
-            position: Position::new(prev.index + 1, 1),
+            position: LogId::new(prev.index + 1, 1),
             proposal: 0,
             kind: EntryKind::Membership,
             time: 0,

@@ -1,7 +1,7 @@
 //! How a leader acts on evidence that a replica was rolled back.
 
 use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, Stamp};
-use little_raft_core::{Message, Position, RaftEvent, ReplicaId, State, StepDown};
+use little_raft_core::{LogId, Message, RaftEvent, ReplicaId, State, StepDown};
 
 use super::replica::{Replica, empty_append, from, members};
 
@@ -41,7 +41,7 @@ fn leader_with_the_newer_membership_notifies_its_rival() {
 fn tie_between_leaders_starts_a_new_term() {
     for version in [0, 5] {
         let mut leader = Replica::new(members(5)).elected();
-        let event = RaftEvent::SteppedDown(StepDown::OtherLeader(ReplicaId(2)));
+        let event = RaftEvent::SteppedDown(StepDown::RivalLeader(ReplicaId(2)));
         assert!(leader.receive(rival(version)).events.contains(&event));
         assert_eq!(leader.raft.term(), 2);
         assert!(leader.campaigns());
@@ -67,7 +67,7 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
             applied: 0,
             outcome: AppendOutcome::Rejected {
                 prev: 1,
-                hint: Position::default(),
+                hint: LogId::default(),
             },
         };
         let effects = leader.receive(from(2, Body::AppendEntriesReply(reply)));

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use little_raft_core::{Member, Position};
+use little_raft_core::{LogId, Member};
 
 use super::*;
 
@@ -30,7 +30,7 @@ impl Log {
     fn append(&mut self, kind: EntryKind, payload: Bytes) {
         self.last += 1;
         let entry = Entry {
-            position: Position::new(self.last, 1),
+            position: LogId::new(self.last, 1),
             proposal: 0,
             kind,
             time: 0,

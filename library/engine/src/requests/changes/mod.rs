@@ -23,9 +23,9 @@ pub struct ChangeRequest {
     /// a learner.
     pub changes: Vec<Change>,
     /// If set, the change is only made at this membership version.
-    pub expecting: Option<u64>,
+    pub if_version: Option<u64>,
     /// The timeout.
-    pub within: Duration,
+    pub timeout: Duration,
     /// Whether to wait for new voters to catch up, and until they have been promoted.
     pub awaits_voters: bool,
     /// Receives the new membership.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use little_raft_core::{
-    Change, ChangeError, Entry, EntryKind, Member, Membership, Now, Position, Proposal, Raft,
+    Change, ChangeError, Entry, EntryKind, LogId, Member, Membership, Now, Proposal, Raft,
     Rejection,
 };
 
@@ -50,7 +50,7 @@ enum StepState {
         committed: u64,
     },
     /// Appended to the local log.
-    Appended(Position),
+    Appended(LogId),
     Committed,
 }
 
@@ -58,7 +58,7 @@ impl PendingChange {
     /// Creates a pending change from a request.
     pub fn new(now: Now, request: ChangeRequest) -> Self {
         Self {
-            last_attempt: after(now, request.within - ANSWER.min(request.within / 8)),
+            last_attempt: after(now, request.timeout - ANSWER.min(request.timeout / 8)),
             request,
             step: Step::Change,
             stage: StepState::Waiting(Some(0)),
@@ -94,7 +94,7 @@ impl PendingChange {
         };
         let request = &self.request;
         let (changes, members_version) = match self.step {
-            Step::Change => (request.changes.clone(), request.expecting),
+            Step::Change => (request.changes.clone(), request.if_version),
             Step::Votes => {
                 let laggards = request.laggards(members).into_iter();
                 let votes = laggards.flat_map(|id| members.promotion(id));
@@ -186,7 +186,7 @@ impl PendingChange {
         let will_vote = |member: &Member| member.promote_when_caught_up;
         laggards.retain(|id| !members.member(*id).is_some_and(will_vote));
         if !laggards.is_empty() {
-            return Some(Err(MembersError::Undone { members: laggards }));
+            return Some(Err(MembersError::Superseded { members: laggards }));
         }
         if !self.awaits_only_promotion() {
             (self.step, self.stage) = (Step::Votes, StepState::Waiting(Some(self.last_attempt)));
@@ -211,9 +211,9 @@ impl PendingChange {
             Rejection::ApplyPaused => (MembersError::ApplyPaused, self.awaits_only_promotion()),
             Rejection::DiskFull => (MembersError::DiskFull, self.awaits_only_promotion()),
             Rejection::Change(ChangeError::InProgress) => (MembersError::InProgress, true),
-            Rejection::OtherVersion(found) => {
-                let expected = self.request.expecting.unwrap_or_default();
-                let error = MembersError::OtherVersion { expected, found };
+            Rejection::VersionMismatch(found) => {
+                let expected = self.request.if_version.unwrap_or_default();
+                let error = MembersError::VersionMismatch { expected, found };
                 (error, self.awaits_only_promotion())
             }
             Rejection::Change(error) => {

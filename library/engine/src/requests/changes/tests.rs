@@ -53,7 +53,7 @@ impl SingleReplica {
     fn flush(&mut self) {
         if let Some(write) = self.raft.outputs(self.now).write {
             let write = write.number;
-            self.raft.step(self.now, Input::Flushed(write));
+            self.raft.step(self.now, Input::Synced(write));
         }
     }
 
@@ -63,8 +63,8 @@ impl SingleReplica {
             .add(self.now.monotonic + 8 * SECOND, answer.expirable());
         let request = ChangeRequest {
             changes: vec![change],
-            expecting: None,
-            within: Duration::from_secs(8),
+            if_version: None,
+            timeout: Duration::from_secs(8),
             awaits_voters: true,
             answer,
         };

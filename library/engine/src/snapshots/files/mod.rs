@@ -82,7 +82,7 @@ impl FileWorker {
     fn fetch(&mut self, fetch: &Fetch) -> Input {
         let read = self
             .reader
-            .entries(fetch.first, fetch.last, fetch.bytes_max);
+            .entries(fetch.first, fetch.last, fetch.max_bytes);
         self.has_found_corruption |= matches!(read, Err(StorageError::Corrupt(_)));
         let entries = read.unwrap_or_else(|error| {
             let Fetch {
@@ -171,7 +171,7 @@ impl Receiving {
             Content::Stored { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
         };
         let mut arriving = files.receive(&chunk.base, &content)?;
-        if arriving.length > length_max(chunk) {
+        if arriving.length > max_length(chunk) {
             arriving.sink.discard();
             arriving = files.receive(&chunk.base, &content)?;
         }
@@ -194,7 +194,7 @@ impl Receiving {
     }
 
     fn append(&mut self, chunk: &InstallSnapshot) -> Result<(), StorageError> {
-        if chunk.end() > length_max(chunk) {
+        if chunk.end() > max_length(chunk) {
             return Err(StorageError::fatal(
                 "received more data than the announced length",
             ));
@@ -210,7 +210,7 @@ impl Receiving {
     }
 }
 
-fn length_max(chunk: &InstallSnapshot) -> u64 {
+fn max_length(chunk: &InstallSnapshot) -> u64 {
     match chunk.content {
         Content::Streamed(_) => u64::MAX,
         Content::Stored { length, .. } => length,

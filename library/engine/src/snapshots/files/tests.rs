@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use little_raft_core::{Membership, Position};
+use little_raft_core::{LogId, Membership};
 
 use super::*;
 use crate::memory_storage::MemoryStorage;
@@ -12,7 +12,7 @@ use crate::snapshots::stream::FullSnapshot;
 use crate::storage::Storage;
 use crate::tests::Nothing;
 
-const AT: Position = Position { term: 1, index: 5 };
+const AT: LogId = LogId { term: 1, index: 5 };
 const LEADER: ReplicaId = ReplicaId(2);
 const NEXT_LEADER: ReplicaId = ReplicaId(3);
 

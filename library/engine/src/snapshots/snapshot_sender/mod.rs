@@ -19,7 +19,7 @@ mod window;
 use std::collections::BTreeMap;
 
 use little_raft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Follower, Position, ReplicaId};
+use little_raft_core::{Follower, LogId, ReplicaId};
 
 use self::window::Window;
 use crate::machine::applier::SourceRequest;
@@ -53,7 +53,7 @@ struct Recipient {
     window: Option<Window>,
     /// The position of the previous snapshot, if that snapshot was unreadable or the follower
     /// rejected it.
-    except: Option<Position>,
+    except: Option<LogId>,
     /// When a probe or the search for a snapshot is due, if at all.
     due: Option<u64>,
     stored: StoredBytes,
@@ -298,7 +298,7 @@ impl Recipient {
         (self.window, self.due) = (None, Some(due));
     }
 
-    fn position(&self) -> Option<Position> {
+    fn position(&self) -> Option<LogId> {
         Some(self.window.as_ref()?.reader.label.base().position)
     }
 }

@@ -124,7 +124,7 @@ impl Leader {
 
 fn label(index: u64) -> SnapshotLabel {
     let base = SnapshotMeta {
-        position: Position::new(index, 1),
+        position: LogId::new(index, 1),
         ..SnapshotMeta::default()
     };
     let (sessions, view) = (Bytes::new(), Vec::new());

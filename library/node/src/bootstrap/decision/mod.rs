@@ -143,7 +143,9 @@ pub fn original_of(
     let (instance, peer) = (own.instance?, facts.running_cluster()?);
     let has_bootstrapped = Some(instance.cluster) == facts.configured_cluster();
     let is_younger = instance.created > peer.instance?.created;
-    let is_replaced = !facts.listed_in(&peer.members)?.may_be(stored.directory_id);
+    let is_replaced = !facts
+        .listed_in(&peer.members)?
+        .matches_directory(stored.directory_id);
     // The other cluster has the same evidence against this one, unless it has more members.
     let is_mutual = own.members.len() >= peer.members.len();
     let original = peer.members.iter().find(|it| own.member(it.id).is_none())?;

@@ -49,8 +49,8 @@ impl Messages {
             return read().map(Some);
         };
         let message = api.work.decode(self.origin, bytes, read).await??;
-        if message.len() > api.message_bytes_max {
-            Err(message_too_large(message.len(), api.message_bytes_max))
+        if message.len() > api.max_message_bytes {
+            Err(message_too_large(message.len(), api.max_message_bytes))
         } else {
             Ok(Some(message))
         }

@@ -45,7 +45,7 @@ pub enum JwtError {
     NoKey,
     /// The public and private keys do not match.
     #[error("--auth-token: pub-key does not match priv-key")]
-    OtherKeys,
+    KeyMismatch,
 }
 
 /// Signs and verifies JWTs.
@@ -101,7 +101,7 @@ impl Jwt {
         })?;
         match self.claims(&token) {
             Some(_) => Ok(()),
-            None => Err(JwtError::OtherKeys),
+            None => Err(JwtError::KeyMismatch),
         }
     }
 

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use little_raft::Context;
 use little_raft::raw::{
-    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, Position, RawStateMachine, Stager,
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
 use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, RecoveryTarget, WallClock, WorkDir};
@@ -120,12 +120,12 @@ impl RawStateMachine for DeletionTracker {
 }
 
 impl DurableStateMachine for DeletionTracker {
-    fn commit(&mut self, upto: Position, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         self.store.commit(upto, library)
     }
 
-    fn durable(&self) -> (Position, LibraryState) {
-        self.store.durable()
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.store.last_persisted()
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

@@ -111,12 +111,12 @@ impl Pages {
         let page = Page::new(Bytes::copy_from_slice(&header)).ok_or_else(wrong)?;
         let pages = 1 + u64::from(page.u32(12).ok_or_else(wrong)?);
         let bytes = pages * self.page_bytes;
-        let bytes_max = if page.is_leaf {
+        let max_bytes = if page.is_leaf {
             LEAF_BYTES_MAX
         } else {
             BRANCH_BYTES_MAX
         };
-        if page.u64(0) != Some(id) || pages > self.count - id || bytes > bytes_max {
+        if page.u64(0) != Some(id) || pages > self.count - id || bytes > max_bytes {
             return Err(wrong());
         }
         let mut content = vec![0; bytes as usize];

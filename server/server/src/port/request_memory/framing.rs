@@ -24,22 +24,22 @@ impl Framing {
     ///
     /// # Errors
     ///
-    /// Returns an etcd-compatible status if the message exceeds `bytes_max`.
-    pub fn find_end(&mut self, bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+    /// Returns an etcd-compatible status if the message exceeds `max_bytes`.
+    pub fn find_end(&mut self, bytes: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
         match self {
-            Self::Grpc => grpc_end(bytes, bytes_max),
-            Self::Json(json) => json.find_end(bytes, TEXT_FACTOR * bytes_max),
+            Self::Grpc => grpc_end(bytes, max_bytes),
+            Self::Json(json) => json.find_end(bytes, TEXT_FACTOR * max_bytes),
         }
     }
 }
 
-fn grpc_end(bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+fn grpc_end(bytes: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
     let Some([_flag, length @ ..]) = bytes.first_chunk::<GRPC_HEADER_BYTES>() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(*length) as usize;
-    if length > bytes_max {
-        return Err(message_too_large(length, bytes_max));
+    if length > max_bytes {
+        return Err(message_too_large(length, max_bytes));
     }
     Ok(Some(GRPC_HEADER_BYTES + length).filter(|end| *end <= bytes.len()))
 }
@@ -55,11 +55,11 @@ pub(crate) struct Json {
 }
 
 impl Json {
-    fn find_end(&mut self, text: &[u8], bytes_max: usize) -> Result<Option<usize>, Status> {
+    fn find_end(&mut self, text: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
         while let Some(byte) = text.get(self.seen) {
             self.seen += 1;
             match byte {
-                _ if self.seen > bytes_max => return Err(rejected(Rejection::TooLarge)),
+                _ if self.seen > max_bytes => return Err(rejected(Rejection::TooLarge)),
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' => self.is_escaped = self.in_string,
                 b'"' => self.in_string = !self.in_string,

@@ -26,10 +26,9 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tonic::Status;
 
-pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
-
 use super::anonymous::AuthState;
 use crate::status::too_many_requests;
+pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
 
 /// The maximum number of bytes buffered per connection. A request that would exceed this limit is
 /// rejected.
@@ -49,7 +48,7 @@ const REST_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct RequestBudget {
     connection_bytes: Arc<AtomicUsize>,
     all: Arc<Mutex<BudgetState>>,
-    message_bytes_max: usize,
+    max_message_bytes: usize,
 }
 
 #[derive(Default)]
@@ -84,12 +83,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl RequestBudget {
-    /// Creates the budget of the first connection, for messages of up to `message_bytes_max` bytes.
-    pub fn new(message_bytes_max: usize) -> Self {
+    /// Creates the budget of the first connection, for messages of up to `max_message_bytes` bytes.
+    pub fn new(max_message_bytes: usize) -> Self {
         Self {
             connection_bytes: Arc::default(),
             all: Arc::default(),
-            message_bytes_max,
+            max_message_bytes,
         }
     }
 
@@ -114,7 +113,7 @@ impl RequestBudget {
             call: Arc::clone(&call),
             framing,
             login: Arc::clone(login),
-            bytes_max: self.message_bytes_max,
+            max_bytes: self.max_message_bytes,
         };
         let messages = try_unfold(messages, |mut messages| async {
             let message = messages.next().await?;
@@ -212,7 +211,7 @@ struct Messages {
     call: Arc<Call>,
     framing: Framing,
     login: Arc<AuthState>,
-    bytes_max: usize,
+    max_bytes: usize,
 }
 
 impl Messages {
@@ -221,14 +220,14 @@ impl Messages {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         consume_budget().await;
         loop {
-            let bytes_max = if self.login.is_anonymous() {
+            let max_bytes = if self.login.is_anonymous() {
                 ANONYMOUS_MESSAGE_BYTES_MAX
             } else {
-                self.bytes_max
+                self.max_bytes
             };
             {
                 let mut buffer = lock(&self.call.buffer);
-                if let Some(length) = self.framing.find_end(&buffer.bytes, bytes_max)? {
+                if let Some(length) = self.framing.find_end(&buffer.bytes, max_bytes)? {
                     return Ok(Some(buffer.take(length)));
                 }
                 if let Some(end) = buffer.end.clone() {

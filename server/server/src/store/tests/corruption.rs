@@ -233,7 +233,7 @@ fn finish_log(driven: &mut TestStore, commands: &[Kind]) -> io::Result<(u32, Opt
     for command in &commands[driven.index as usize..] {
         // A failure is reported by the commit.
         drop(driven.apply_only(command.clone()));
-        let upto = Position::new(driven.index, 1);
+        let upto = LogId::new(driven.index, 1);
         driven.store.commit(upto, &LibraryState::default())?;
     }
     driven.store.flush()?;

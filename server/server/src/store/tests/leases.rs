@@ -28,7 +28,7 @@ fn send_request(
         time: seconds * SECOND,
         query: LeaseQuery { ids, keeps_alive }.encode_to_vec().into(),
     };
-    let answer = LeaseAnswer::decode(store.answer(&query)).unwrap();
+    let answer = LeaseAnswer::decode(store.handle_query(&query)).unwrap();
     answer.times[0]
 }
 

@@ -26,7 +26,7 @@ fn apply_within(
         }
         .encode_to_vec(),
     );
-    let position = Position::new(driven.index, 1);
+    let position = LogId::new(driven.index, 1);
     let answer = driven.store.execute(position, 0, &command);
     driven.commit();
     answer.map(drop)
@@ -205,7 +205,7 @@ fn values_are_read_only_for_the_waiting_client() {
     }
     driven.store.flush().unwrap();
     let read = encode(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
-    let position = Position::new(driven.index + 1, 1);
+    let position = LogId::new(driven.index + 1, 1);
     let applied = driven.store.execute(position, 0, &read).unwrap();
     file.rot();
     let answer = applied.answer();

@@ -14,14 +14,13 @@ mod shrink;
 mod staging;
 mod start;
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, Position, RawStateMachine, Snapshot};
+use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use little_raft_api::etcdserverpb::request_op::Request;
 use little_raft_api::etcdserverpb::{
@@ -42,7 +41,7 @@ struct TestStore {
 
 impl TestStore {
     fn new(store: Store) -> Self {
-        let index = store.durable().0.index;
+        let index = store.last_persisted().0.index;
         Self {
             store,
             index,
@@ -67,14 +66,14 @@ impl TestStore {
 
     fn apply_command(&mut self, command: Bytes) -> Result<CommandResponse, Rejection> {
         self.index += 1;
-        let position = Position::new(self.index, 1);
+        let position = LogId::new(self.index, 1);
         self.store.execute(position, self.time, &command)?.answer()
     }
 
     fn commit(&mut self) {
         let library = LibraryState(Bytes::from(format!("members at {}", self.index)));
         self.store
-            .commit(Position::new(self.index, 1), &library)
+            .commit(LogId::new(self.index, 1), &library)
             .expect("in-memory store should not fail");
     }
 
@@ -364,7 +363,7 @@ fn p50_log_replay_restores_state_after_any_crash() {
                 // Without its thread, the store drops unflushed data, which simulates a crash.
             }
             let mut driven = TestStore::new(corruption::open(&file).unwrap());
-            let (position, library) = driven.store.durable();
+            let (position, library) = driven.store.last_persisted();
             if position.index > 0 {
                 assert_eq!(
                     library.0,
@@ -474,7 +473,7 @@ fn member_attributes_survive_restart_and_snapshot() {
     let mut other = Store::in_memory().unwrap();
     other.restore(&mut &bytes[..]).unwrap();
     other
-        .commit(Position::new(1, 1), &LibraryState::default())
+        .commit(LogId::new(1, 1), &LibraryState::default())
         .unwrap();
     assert_eq!(*other.reader().attributes(), expected);
 }
@@ -587,7 +586,7 @@ fn crash_during_restore_keeps_the_old_state() {
         driven.reader().hash().unwrap(),
         source.reader().hash().unwrap()
     );
-    assert_eq!(driven.store.durable().0, Position::new(77, 1));
+    assert_eq!(driven.store.last_persisted().0, LogId::new(77, 1));
 }
 
 #[test]
@@ -613,11 +612,11 @@ fn maintenance_thread_flushes_on_shutdown() {
 fn p58_unknown_command_stops_the_replica() {
     let mut driven = TestStore::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
-    let answer = driven.store.execute(Position::new(1, 1), 0, &garbage);
+    let answer = driven.store.execute(LogId::new(1, 1), 0, &garbage);
     assert_eq!(answer.map(drop), Err(Rejection::Corrupt));
     let error: io::Error = driven
         .store
-        .commit(Position::new(1, 1), &LibraryState::default())
+        .commit(LogId::new(1, 1), &LibraryState::default())
         .unwrap_err();
     assert!(error.to_string().contains("1@1"), "{error}");
 }

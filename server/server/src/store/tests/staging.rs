@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use super::*;
 
 /// The position of the snapshot.
-const AT: Position = Position::new(3, 1);
+const AT: LogId = LogId::new(3, 1);
 
 /// Returns a snapshot with three keys, and its hash.
 fn snapshot() -> (Vec<u8>, u32) {
@@ -82,7 +82,7 @@ fn staged_file_becomes_the_store_even_after_restart() {
         drop(view);
 
         driven = reopen(driven, &folder);
-        assert_eq!(driven.store.durable().0, AT);
+        assert_eq!(driven.store.last_persisted().0, AT);
         driven.apply(put("later", "x")).unwrap();
         assert_eq!(keys(&reopen(driven, &folder)), 4);
     }

@@ -1,6 +1,6 @@
 //! Determines whether a set of replicas is sufficient for the cluster to make progress.
 
-use little_raft_core::{Membership, Position, ReplicaId};
+use little_raft_core::{LogId, Membership, ReplicaId};
 
 use super::quorum::has_quorum;
 use super::{Checks, ReplicaModel};
@@ -46,7 +46,7 @@ impl Checks {
 
 impl ReplicaModel {
     /// Returns whether this witness has all the entries up to `last` that `other` is missing.
-    fn supplies(&self, other: &Self, last: Position) -> bool {
+    fn supplies(&self, other: &Self, last: LogId) -> bool {
         let begins = self.durable.look().base.position;
         self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use little_raft::cluster::{Member, Membership};
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::{SnapshotMeta, Write};
 
 use super::Step;
@@ -18,7 +18,7 @@ use crate::report::{Violation, ensure};
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     /// Every membership that has appeared in any log.
-    seen: BTreeMap<Position, Membership>,
+    seen: BTreeMap<LogId, Membership>,
     /// The committed memberships by index, starting with the initial membership.
     committed: BTreeMap<u64, Membership>,
     /// Whether a quorum-loss recovery has run and the surviving replica has not started yet.
@@ -38,7 +38,7 @@ impl Changes {
         }
         for (index, membership) in &log.changes {
             let term = log.term_at(*index).unwrap_or_default();
-            let position = Position::new(*index, term);
+            let position = LogId::new(*index, term);
             self.seen.entry(position).or_insert(membership.clone());
         }
     }
@@ -49,7 +49,7 @@ impl Changes {
     }
 
     /// Records that this entry is committed, and returns whether it is a joint membership.
-    pub(super) fn committed(&mut self, position: Position) -> bool {
+    pub(super) fn committed(&mut self, position: LogId) -> bool {
         let Some(membership) = self.seen.get(&position) else {
             return false;
         };
@@ -140,7 +140,7 @@ fn only_adds_instance(before: &Membership, now: &Membership) -> bool {
 
 /// Checks that only a learner is bound to a new data directory.
 fn check_directories(
-    position: Position,
+    position: LogId,
     before: &Membership,
     now: &Membership,
 ) -> Result<(), Violation> {
@@ -160,7 +160,7 @@ fn check_directories(
     )
 }
 
-fn check_addresses(position: Position, membership: &Membership) -> Result<(), Violation> {
+fn check_addresses(position: LogId, membership: &Membership) -> Result<(), Violation> {
     let members = membership.members.iter();
     let addresses: BTreeSet<&String> = members.map(|member| &member.address).collect();
     let are_apart = addresses.len() == membership.members.len();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft_core::ReplicaId;
 
 use super::Step;
@@ -22,23 +22,21 @@ impl Committed {
         self.entries.len() as u64
     }
 
-    pub(super) fn newest(&self) -> Position {
+    pub(super) fn newest(&self) -> LogId {
         let newest = self.entries.last();
-        newest.map_or_else(Position::default, |(term, _)| {
-            Position::new(self.last(), *term)
-        })
+        newest.map_or_else(LogId::default, |(term, _)| LogId::new(self.last(), *term))
     }
 
     /// Returns whether this position is committed. The position before the first entry always
     /// counts as committed.
-    pub(super) fn has(&self, position: Position) -> bool {
+    pub(super) fn has(&self, position: LogId) -> bool {
         let at = position.index.checked_sub(1);
         let known = at.map(|at| self.entries.get(at as usize));
         known.is_none_or(|known| known.is_some_and(|(term, _)| *term == position.term))
     }
 
     /// Returns whether an earlier entry of the same term is committed.
-    pub(super) fn has_earlier_in_term(&self, position: Position) -> bool {
+    pub(super) fn has_earlier_in_term(&self, position: LogId) -> bool {
         let before = self.entries.len().min(position.index as usize - 1);
         let entries = &self.entries[..before];
         let later = entries.partition_point(|(term, _)| *term <= position.term);
@@ -72,7 +70,7 @@ impl Committed {
         &mut self,
         step: &Step<'_>,
         incarnation: u64,
-    ) -> Result<Vec<Position>, Violation> {
+    ) -> Result<Vec<LogId>, Violation> {
         let (id, raft) = (step.id, step.raft);
         let seen = self.seen.entry((id, incarnation)).or_default();
         let from = (*seen + 1).max(raft.base().index);
@@ -98,7 +96,7 @@ impl Committed {
                 })?;
                 let term = term.unwrap_or_default();
                 self.entries.push((term, raft.term()));
-                new.push(Position::new(index, term));
+                new.push(LogId::new(index, term));
             }
         }
         Ok(new)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use little_raft::cluster::{Message, ReplicaId};
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::status::State;
 use little_raft_core::message::{AppendOutcome, Body, VoteKind};
 
@@ -85,7 +85,7 @@ impl CoveragePoints {
         self.add(is_former, "message from an earlier incarnation received");
     }
 
-    pub(super) fn committed(&mut self, step: &Step<'_>, position: Position) {
+    pub(super) fn committed(&mut self, step: &Step<'_>, position: LogId) {
         if step.raft.state() == State::Leader {
             let is_earlier = position.term < step.raft.term();
             self.add(is_earlier, "entries from an earlier term committed");

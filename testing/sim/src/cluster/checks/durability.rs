@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft_core::{Membership, ReplicaId};
 
 use super::ReplicaModel;
@@ -17,7 +17,7 @@ type Replicas = BTreeMap<ReplicaId, ReplicaModel>;
 pub(super) fn check(
     replicas: &Replicas,
     members: &[Membership],
-    committed: Position,
+    committed: LogId,
 ) -> Result<(), Violation> {
     // A replica whose disk was lost counts as having the entry, because no algorithm can prevent
     // such a loss.

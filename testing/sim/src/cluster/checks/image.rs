@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft::cluster::Membership;
 use little_raft::error::StorageError;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
 use little_raft_core::{HardState, Identity, Restored};
 
@@ -69,7 +69,7 @@ impl LogImage {
     }
 
     pub(super) fn begin_at(&mut self, base: &SnapshotMeta) {
-        let Position { index, term } = base.position;
+        let LogId { index, term } = base.position;
         if self.term_at(index) == Some(term) {
             self.terms
                 .drain(..(index - self.base.position.index) as usize);
@@ -88,10 +88,10 @@ impl LogImage {
     }
 
     /// Returns the position of the last entry.
-    pub(in crate::cluster) fn last(&self) -> Position {
+    pub(in crate::cluster) fn last(&self) -> LogId {
         let index = self.base.position.index + self.terms.len() as u64;
         let term = self.terms.back().unwrap_or(&self.base.position.term);
-        Position::new(index, *term)
+        LogId::new(index, *term)
     }
 
     pub(super) fn term_at(&self, index: u64) -> Option<u64> {
@@ -102,7 +102,7 @@ impl LogImage {
     }
 
     /// Returns whether this entry is in the log or covered by the snapshot.
-    pub(super) fn holds(&self, position: Position) -> bool {
+    pub(super) fn holds(&self, position: LogId) -> bool {
         position.index <= self.base.position.index
             || self.term_at(position.index) == Some(position.term)
     }
@@ -119,7 +119,7 @@ impl LogImage {
     }
 
     /// Returns whether the terms recorded in the snapshot metadata are consistent with this entry.
-    fn covers(&self, position: Position) -> bool {
+    fn covers(&self, position: LogId) -> bool {
         let terms = &self.base.terms;
         let first_of_term = terms.iter().rfind(|first| first.index <= position.index);
         first_of_term.is_none_or(|first| first.term == position.term)
@@ -138,9 +138,9 @@ impl LogImage {
     }
 
     /// Returns the position of the membership in effect just before `index`.
-    pub(super) fn change_before(&self, index: u64) -> Position {
+    pub(super) fn change_before(&self, index: u64) -> LogId {
         let before = self.changes.range(..index).next_back();
-        let before = before.and_then(|(at, _)| Some(Position::new(*at, self.term_at(*at)?)));
+        let before = before.and_then(|(at, _)| Some(LogId::new(*at, self.term_at(*at)?)));
         before.unwrap_or(self.base.position)
     }
 }

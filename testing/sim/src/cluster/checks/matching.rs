@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::status::State;
 use little_raft::storage::Write;
 use little_raft_core::{Codec, Entry};
@@ -18,9 +18,9 @@ use crate::report::{Violation, ensure};
 pub(super) struct Matching {
     /// For each position that was ever written, a hash of the entry and the term of the preceding
     /// entry.
-    entries: BTreeMap<Position, (u64, u64)>,
+    entries: BTreeMap<LogId, (u64, u64)>,
     /// The timestamp of each entry.
-    times: BTreeMap<Position, u64>,
+    times: BTreeMap<LogId, u64>,
     /// A scratch buffer.
     bytes: BytesMut,
 }
@@ -45,7 +45,7 @@ impl Matching {
         let gap = || format!("{} wrote entries after a gap in its log", step.id);
         ensure(before.is_some(), "log matching", gap)?;
         let mut before = before.unwrap_or_default();
-        let at = Position::new(first.position.index - 1, before);
+        let at = LogId::new(first.position.index - 1, before);
         self.check_times(step, at, write)?;
         for entry in write.entries.iter() {
             let seen = (self.fingerprint(entry), before);
@@ -70,7 +70,7 @@ impl Matching {
     fn check_times(
         &mut self,
         step: &Step<'_>,
-        before: Position,
+        before: LogId,
         write: &Write,
     ) -> Result<(), Violation> {
         let entries = write.entries.iter();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::Position;
+use little_raft::raw::LogId;
 use little_raft::storage::Write;
 use little_raft_core::{Entry, Restored};
 
@@ -20,7 +20,7 @@ pub(super) struct ExpectedContent {
     /// The writes of the append in progress.
     unfinished: Vec<Write>,
     /// All entries ever appended. Two entries at the same position are equal (Raft §5.3).
-    entries: BTreeMap<Position, Entry>,
+    entries: BTreeMap<LogId, Entry>,
     /// The log found at the last startup.
     found: LogImage,
     /// The first difference found at a startup.

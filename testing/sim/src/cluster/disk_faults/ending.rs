@@ -51,16 +51,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Runs until all members are repaired. Returns `false` if too few disks have survived.
     fn await_repairs(&mut self) -> Result<bool, Violation> {
-        let began = self.now;
+        let started_at = self.now;
         while self.members().is_empty() || self.unrepaired().is_some() {
             if self.has_quorum_of_disks(None) {
-                self.ensure(self.now < began + REPAIR_NANOS, "repair", || {
+                self.ensure(self.now < started_at + REPAIR_NANOS, "repair", || {
                     let id = self.unrepaired();
                     let error = id.map(|id| &self.hosts[&id].last_error);
                     format!("a quorum of disks is intact, but {id:?} is not repaired: {error:?}")
                 })?;
                 self.wipe_stuck_hosts();
-            } else if self.now > began + OBSERVED_NANOS {
+            } else if self.now > started_at + OBSERVED_NANOS {
                 return Ok(false);
             }
             self.pass(200 * MILLI)?;
@@ -80,7 +80,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let has_no_peers = self.hosts[&id]
                 .repair
                 .as_ref()
-                .is_some_and(|repair| self.now > repair.began + SECOND)
+                .is_some_and(|repair| self.now > repair.started_at + SECOND)
                 && self.lacks_member_file(id);
             if self.volume(id).is_foreign || self.volume(id).needs_operator || has_no_peers {
                 self.log_event(format!("the operator wipes {id}"));

@@ -11,7 +11,7 @@ use little_raft::error::{StartError, StopReason};
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft_engine::{EngineInput, Responder, Submission};
-use little_raft_node::{Directory, HealError, MemberFile};
+use little_raft_node::{Directory, MemberFile, RepairError};
 use little_raft_wal::CorruptDirectory;
 
 use super::is_foreign;
@@ -21,7 +21,7 @@ use crate::cluster::probe::{FOREIGN_TAG, tagged};
 use crate::cluster::world::World;
 
 /// The directory in which a repair keeps the old data.
-const OLD_DATA_DIR: &str = "replica/damaged";
+const OLD_DATA_DIR: &str = "replica/corrupt";
 /// The maximum time without a commit while no fault occurs, in election timeouts.
 const PAUSE_MAX: u64 = 10;
 
@@ -286,10 +286,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that a repair gives up only on foreign data, or if no member file lists another full
     /// replica of this cluster.
-    pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &HealError) {
+    pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &RepairError) {
         let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
         // The only other member is not a majority.
-        let is_pair = self.hosts.len() == 2 && matches!(error, HealError::OtherVersion(_));
+        let is_pair = self.hosts.len() == 2 && matches!(error, RepairError::VersionMismatch(_));
         let has_no_peers =
             is_pair || self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
         let volume = self.volume(id);
@@ -304,11 +304,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether the host has no member file for the cluster under test. After a swap of
     /// volumes, it may have the file of another member, which a repair must not use.
     pub(super) fn lacks_member_file(&self, id: u64) -> bool {
-        let healing = self.healing(id).expect("self-healing should be enabled");
+        let repairer = self.repairer(id).expect("self-healing should be enabled");
         let is_current = |file: MemberFile| {
             file.identity.cluster == self.cluster && file.identity.replica == ReplicaId(id)
         };
-        healing
+        repairer
             .member_file()
             .is_ok_and(|file| !file.is_some_and(is_current))
     }

@@ -33,13 +33,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(index) = self.disks().poison.map(|entry| entry.position.index) else {
             return Ok(());
         };
-        let (ids, began) = (Vec::from_iter(self.hosts.keys().copied()), self.now);
+        let (ids, started_at) = (Vec::from_iter(self.hosts.keys().copied()), self.now);
         while self.ledger.open().last() < index {
-            self.ensure(self.now < began + SKIP_NANOS, "liveness", || {
+            self.ensure(self.now < started_at + SKIP_NANOS, "liveness", || {
                 format!("the poison entry at {index} was not skipped")
             })?;
             let id = self.random.pick(&ids);
-            if self.now < began + 5 * SECOND && self.random.chance(300) {
+            if self.now < started_at + 5 * SECOND && self.random.chance(300) {
                 self.cut_power(id);
                 self.note_fault();
                 self.check_agreement_is_kept(id);

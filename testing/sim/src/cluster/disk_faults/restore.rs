@@ -53,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let disk = &self.hosts[&id].disk;
         let mut machine = self.machine(id, disk).expect("state should be empty");
         let (position, library) = restoration.machine_at();
-        while Probe::durable(&machine).is_some_and(|(durable, _)| durable != position) {
+        while Probe::last_persisted(&machine).is_some_and(|(durable, _)| durable != position) {
             Probe::commit(&mut machine, position, &library).expect("disk should work");
         }
         let env = RecoveryEnv {

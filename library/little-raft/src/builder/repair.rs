@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_node::{Healing, HealingOptions};
+use little_raft_node::{RepairOptions, Repairer};
 
 use super::Builder;
 
@@ -32,13 +32,13 @@ impl<M: RawStateMachine> Builder<M> {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let builder = builder();
     /// let replica = builder
-    ///     .healing(|healing| healing.repairs_per_day = 1)
+    ///     .repair(|repair| repair.repairs_per_day = 1)
     ///     .start(Counter::default)?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn healing(mut self, change: impl FnOnce(&mut HealingOptions)) -> Self {
-        change(&mut self.healing_options);
+    pub fn repair(mut self, change: impl FnOnce(&mut RepairOptions)) -> Self {
+        change(&mut self.repair_options);
         self
     }
 
@@ -50,13 +50,13 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the paths and settings for repairs, which require the built-in storage.
-    pub(super) fn plan_healing(&self) -> Option<Healing> {
-        if !self.healing_options.enabled || self.has_custom_storage {
+    pub(super) fn plan_repairs(&self) -> Option<Repairer> {
+        if !self.repair_options.enabled || self.has_custom_storage {
             return None;
         }
         let (dir, state) = self.member_paths();
-        let options = self.healing_options.clone();
-        Some(Healing {
+        let options = self.repair_options.clone();
+        Some(Repairer {
             replica: Some(self.id),
             log_dir: self.chosen_data_dir(),
             state,
@@ -64,7 +64,7 @@ impl<M: RawStateMachine> Builder<M> {
             version: options.release.clone().unwrap_or(M::VERSION.to_string()),
             options,
             waits_for_all: self.bootstrap.wait_for_all,
-            ..Healing::new(dir)
+            ..Repairer::new(dir)
         })
     }
 
