@@ -80,7 +80,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.pass((self.last_change + QUIET_NANOS).saturating_sub(self.now))?;
         let is_spare =
             |id: &u64| self.can_be_spared(*id) && self.checks.members().may_lead(ReplicaId(*id));
-        let leader = self.leader().filter(is_spare);
+        // The leader has no contact yet with a replica that has just restarted.
+        let reaches_all = |id: &u64| {
+            let followers = self.hosts[id]
+                .running
+                .iter()
+                .flat_map(|it| it.raft().followers());
+            followers.count() + 1 == self.members().len()
+        };
+        let leader = self.leader().filter(is_spare).filter(reaches_all);
         Ok(leader.filter(|_| self.members().iter().all(is_spare)))
     }
 }
