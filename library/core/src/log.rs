@@ -187,7 +187,7 @@ impl Log {
         let later_terms = self.terms[1..].iter();
         later_terms
             .take_while(|first| first.index <= index)
-            .for_each(|first| base.advance(*first));
+            .for_each(|first| base.advance_to(*first));
         base.position = self.position_at(index);
         base.membership = self.membership_at(base.position.index).clone();
         base

@@ -67,7 +67,8 @@ impl Membership {
     /// # Errors
     ///
     /// Fails if a change is invalid, or if no voter that is eligible to lead would remain.
-    pub fn changed(&self, changes: &[Change]) -> Result<Self, ChangeError> {
+    #[doc(hidden)]
+    pub fn with_changes(&self, changes: &[Change]) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::InProgress);
         }
@@ -163,6 +164,7 @@ impl Membership {
 
     /// Returns the changes that promote `learner` and remove the member that it replaces. If other
     /// learners were added to replace the same member, they are not promoted.
+    #[doc(hidden)]
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
         let waits = |other: &&Member| {
@@ -176,6 +178,7 @@ impl Membership {
     }
 
     /// Returns the membership that follows a joint configuration (C_new in the paper).
+    #[doc(hidden)]
     pub fn leave_joint(&self) -> Self {
         self.next_version().with_next_roles()
     }
@@ -227,7 +230,7 @@ impl Leader {
         if !self.may_change_membership(common) {
             return Err(Rejection::Change(ChangeError::InProgress));
         }
-        let next = common.log.membership().changed(changes);
+        let next = common.log.membership().with_changes(changes);
         let next = next.map_err(Rejection::Change)?;
         for change in changes {
             if let Change::Readmit(id, last) = change {

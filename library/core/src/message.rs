@@ -39,6 +39,7 @@ pub struct Message {
     /// The sender's term.
     pub term: u64,
     /// The request or reply.
+    #[doc(hidden)]
     pub body: Body,
 }
 

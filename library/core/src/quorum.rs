@@ -10,6 +10,7 @@ impl Membership {
     ///
     /// A quorum is a majority of the voters. In a joint configuration, it is a majority of both the
     /// old and the new voters (Raft §6). Returns zero if there are no voters.
+    #[doc(hidden)]
     pub fn reached_by_quorum(&self, value: impl Fn(ReplicaId) -> u64) -> u64 {
         let majority = |count: usize, _| count / 2 + 1;
         self.reached_by(majority, |_| true, value)

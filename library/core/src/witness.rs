@@ -18,6 +18,7 @@ use crate::{Membership, RaftEvent, ReplicaId};
 impl Membership {
     /// Returns whether `id` is eligible to lead: it is a voter in its current or next role, and not
     /// a witness.
+    #[doc(hidden)]
     pub fn may_lead(&self, id: ReplicaId) -> bool {
         self.is_voter(id) && !self.is_witness(id)
     }

@@ -106,7 +106,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
         0
     }
 
-    /// Returns the time at which [`wake`](Self::wake) should be called, if any.
+    /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any.
     fn next_deadline(&self) -> Option<SystemTime> {
         None
     }
@@ -143,7 +143,7 @@ pub(crate) struct Fatal(Box<dyn std::error::Error + Send + Sync>);
 /// A state machine that stores its state on disk, and resumes from that state after a restart.
 ///
 /// The library takes no periodic snapshots of such a state machine. It retains the log after the
-/// [`durable`](Self::durable) position, and requests a snapshot only for a lagging replica.
+/// [`last_persisted`](Self::last_persisted) position, and requests a snapshot only for a lagging replica.
 /// `library/examples/kv` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
@@ -168,7 +168,7 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     fn last_persisted(&self) -> (LogId, LibraryState);
 
     /// Makes the last [`commit`](Self::commit) durable. The library calls this method when it wants
-    /// to compact the log, and [`durable`](Self::durable) has not advanced by itself.
+    /// to compact the log, and [`last_persisted`](Self::last_persisted) has not advanced by itself.
     ///
     /// The default does nothing, which suits a state machine that syncs each commit or syncs in the
     /// background. The status reports a state machine that never becomes durable.
@@ -183,7 +183,7 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// together with [`Context::index`]. Returns the last index that it has stored, or zero.
     ///
     /// Keep that index apart from the arguments of [`commit`](Self::commit), which
-    /// [`durable`](Self::durable) must still return unchanged. After a crash between the two, the
+    /// [`last_persisted`](Self::last_persisted) must still return unchanged. After a crash between the two, the
     /// library replays only its own state up to the index. A retry of one of those commands fails
     /// with [`ResponseDiscarded`](crate::error::ProposeError::ResponseDiscarded) instead of being applied again.
     ///
@@ -221,17 +221,19 @@ pub enum InMemory {}
 #[derive(Debug)]
 pub enum Durable {}
 
-/// A common interface through which the engine uses all kinds of state machine. The default
-/// implementations are for an in-memory state machine.
+/// A kind of state machine: [`InMemory`] or [`Durable`]. Don't implement this trait.
+// The engine uses all kinds through these methods, whose defaults are for `InMemory`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid `Kind` for `{M}`",
     note = "use `InMemory`, or use `Durable` and implement `DurableStateMachine` for `{M}`"
 )]
 pub trait Kind<M: RawStateMachine> {
     /// Whether the state machine is only a placeholder, because the replica is a witness.
+    #[doc(hidden)]
     const IS_WITNESS: bool = false;
 
     /// Returns [`RawStateMachine::VERSION`]. The simulator overrides it to switch binaries.
+    #[doc(hidden)]
     fn version(_: &M) -> u32 {
         M::VERSION
     }
@@ -241,11 +243,13 @@ pub trait Kind<M: RawStateMachine> {
     /// # Errors
     ///
     /// Returns any error from the state machine.
+    #[doc(hidden)]
     fn commit(_: &mut M, _: LogId, _: &LibraryState) -> io::Result<()> {
         Ok(())
     }
 
     /// Calls [`DurableStateMachine::last_persisted`], or returns `None` if the state is in memory.
+    #[doc(hidden)]
     fn last_persisted(_: &M) -> Option<(LogId, LibraryState)> {
         None
     }
@@ -255,16 +259,19 @@ pub trait Kind<M: RawStateMachine> {
     /// # Errors
     ///
     /// Returns any error from the state machine.
+    #[doc(hidden)]
     fn sync(_: &mut M) -> io::Result<()> {
         Ok(())
     }
 
     /// Calls [`DurableStateMachine::applied_index`].
+    #[doc(hidden)]
     fn applied_index(_: &M) -> Option<u64> {
         None
     }
 
     /// Calls [`DurableStateMachine::stager`].
+    #[doc(hidden)]
     fn stager(_: &M) -> Option<Arc<dyn Stager>> {
         None
     }
@@ -274,6 +281,7 @@ pub trait Kind<M: RawStateMachine> {
     /// # Errors
     ///
     /// Returns any error from the state machine.
+    #[doc(hidden)]
     fn snapshot_for(machine: &M, _: ReplicaId) -> io::Result<M::Snapshot> {
         machine.snapshot()
     }

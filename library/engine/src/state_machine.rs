@@ -96,7 +96,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
         0
     }
 
-    /// Returns the time at which [`wake`](Self::wake) should be called, if any. The library checks
+    /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any. The library checks
     /// it after each batch of commands, so timers survive restarts and failovers.
     ///
     /// ```

@@ -1,7 +1,7 @@
 //! Cluster membership and transports.
 
 pub use little_raft_core::message::MessageClass;
-pub use little_raft_core::{Codec, Member, Membership, Message, ReplicaId, Role};
+pub use little_raft_core::{Codec, InstanceId, Member, Membership, Message, ReplicaId, Role};
 
 pub use crate::builder::initial_member::InitialMember;
 pub use crate::members::MemberChange;

@@ -8,7 +8,8 @@ pub use bytes::Bytes;
 pub use little_raft_core::{LeaderQuery, LogId};
 pub use little_raft_engine::encoding::Encoding;
 pub use little_raft_engine::raw::{
-    Durable, DurableStateMachine, InMemory, LibraryState, RawStateMachine, Snapshot, Stager, fatal,
+    Durable, DurableStateMachine, InMemory, Kind, LibraryState, RawStateMachine, Snapshot, Stager,
+    fatal,
 };
 
 pub use crate::export::ExportedSnapshot;

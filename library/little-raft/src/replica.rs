@@ -301,7 +301,7 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Sends a query to the leader's [`answer`](crate::StateMachine::handle_query) method, bypassing the
+    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method, bypassing the
     /// log. Use it for data that only the leader has, and that may be lost in a failover.
     ///
     /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent

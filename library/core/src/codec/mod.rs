@@ -88,6 +88,7 @@ pub trait Codec: Sized {
 
     /// Encodes `self` in the given format. The default implementation ignores the format and calls
     /// [`Codec::encode`].
+    #[doc(hidden)]
     fn encode_as(&self, _format: Format, out: &mut BytesMut) {
         self.encode(out);
     }
@@ -98,6 +99,7 @@ pub trait Codec: Sized {
     /// # Errors
     ///
     /// Fails like [`Codec::decode`].
+    #[doc(hidden)]
     fn decode_as(_format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
         Self::decode(input)
     }

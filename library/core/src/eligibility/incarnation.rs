@@ -31,7 +31,8 @@ pub(crate) fn is_later(incarnation: u64, other: u64) -> bool {
 impl Identity {
     /// Derives the incarnation number from `wall`, the time in nanoseconds since the Unix epoch. On
     /// a host without a clock, the number still increases with each restart.
-    pub fn number_start(&mut self, wall: u64) {
+    #[doc(hidden)]
+    pub fn next_incarnation(&mut self, wall: u64) {
         // The shift gives each run its own range of request numbers, even without a clock.
         self.incarnation = (self.incarnation << 32).max(wall);
     }

@@ -11,6 +11,7 @@ use crate::{Member, RaftEvent, ReplicaId};
 
 impl Member {
     /// Returns whether this member is either unbound or bound to `directory_id`.
+    #[doc(hidden)]
     pub fn matches_directory(&self, directory_id: u64) -> bool {
         self.directory_id
             .is_none_or(|bound_to| bound_to == directory_id)

@@ -348,7 +348,7 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     let terms: Vec<u64> = (0..60).map(|place| 1 + place / 2).collect();
     let (mut log, mut applied) = (with(&terms), SnapshotMeta::default());
     for index in 1..=60 {
-        applied.advance(log.position_at(index));
+        applied.advance_to(log.position_at(index));
         assert_eq!(log.base_at(index), applied);
         if index % 7 == 0 {
             log.begin_after(&applied);

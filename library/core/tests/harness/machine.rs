@@ -245,7 +245,7 @@ impl Machine {
             mut base, entries, ..
         } = self.disk_after_writes();
         for covered in entries.iter().filter(|entry| entry.position.index <= index) {
-            base.advance(covered.position);
+            base.advance_to(covered.position);
             base.membership = covered.membership().unwrap_or(base.membership);
         }
         InstallSnapshot {

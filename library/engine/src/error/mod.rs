@@ -101,7 +101,7 @@ pub enum ReadError {
     /// A snapshot cannot be taken or stored. The log is kept.
     #[error("cannot take a snapshot: {0}")]
     Snapshot(Arc<str>),
-    /// The read closure or the leader's `answer` panicked. The replica keeps running.
+    /// The read closure or the leader's `handle_query` panicked. The replica keeps running.
     #[error("the read or query panicked; a retry would probably panic too")]
     Panicked,
 }

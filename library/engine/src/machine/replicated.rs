@@ -132,7 +132,7 @@ impl<M: RawStateMachine> Replicated<M> {
         at.filter(|at| !self.sessions.has_skipped_timer(*at))
     }
 
-    /// Returns whether applying `entry` may call `apply` or `wake`.
+    /// Returns whether applying `entry` may call `apply` or `on_timer`.
     pub(super) fn runs_user_code(&self, entry: &LogEntry) -> bool {
         matches!(
             entry.kind,
@@ -286,7 +286,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let decoded = self.sessions.versions.apply(entry);
         decoded.ok_or_else(|| unreadable("membership or version", new))?;
         self.check_version()?;
-        self.at.advance(new);
+        self.at.advance_to(new);
         if entry.kind != EntryKind::Digest {
             self.digests.state_changed();
         }

@@ -173,7 +173,7 @@ pub fn persisted_meta<M: RawStateMachine>(
             })?;
             if base.position != position {
                 let text = format!(
-                    "`durable` returns the position {position} with the library state of {}; a state \
+                    "`last_persisted` returns the position {position} with the library state of {}; a state \
                      machine that stores each command by itself must implement `applied_index`",
                     base.position
                 );

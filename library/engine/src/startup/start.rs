@@ -76,7 +76,7 @@ impl StartingReplica {
         validate::complete(&mut opened);
         validate::check(&opened, bootstrap.replica)?;
         check_role::<M>(&opened)?;
-        opened.identity.number_start(now.wall);
+        opened.identity.next_incarnation(now.wall);
         if let Some(at) = opened.restored.hard_state.diverged_at {
             return Err(StartError::ClusterLostEntries { at });
         }

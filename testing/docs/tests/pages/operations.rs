@@ -116,6 +116,7 @@ fn server_sources() -> String {
         "server/common",
         "library/little-raft",
         "library/engine",
+        "library/node",
         "library/tools",
         "library/archive",
         "library/wal",

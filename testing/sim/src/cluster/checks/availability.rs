@@ -63,7 +63,7 @@ fn promoted(membership: Membership) -> Vec<Membership> {
             let stable = membership.leave_joint();
             Some(
                 stable
-                    .changed(&membership.promotion(id))
+                    .with_changes(&membership.promotion(id))
                     .ok()?
                     .leave_joint(),
             )
