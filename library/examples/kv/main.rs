@@ -23,6 +23,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use little_raft::Replica;
 use little_raft::cluster::MemberChange;
+use tokio::sync::watch;
 
 use self::store::Store;
 
@@ -46,13 +47,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn serve(dir: &std::path::Path, id: u64, address: &str) -> Result<(), Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind(address).await?;
-    let (transport, raft_routes) = transport::Http::new();
+    let raft_routes = watch::Sender::default();
     let replica = Replica::builder(id)
         .idle(address)
         .import()
         .data_dir(dir)
         .state_dir(dir.join("store"))
-        .cluster(transport)
+        .cluster(transport::Http::new(raft_routes.clone()))
         .start_durable(Store::open)?;
     let routes = axum::Router::new()
         .route("/keys/{key}", get(get_key).put(put_key))
@@ -63,7 +64,7 @@ async fn serve(dir: &std::path::Path, id: u64, address: &str) -> Result<(), Box<
             get(|State(replica): Service| async move { Json(replica.status()) }),
         )
         .with_state(replica.clone())
-        .merge(raft_routes.await?);
+        .merge(raft_routes.borrow().clone());
     tokio::select! {
         served = axum::serve(listener, routes) => Ok(served?),
         status = replica.status_when(|_| false) => Ok(status.map(drop)?),

@@ -19,7 +19,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
         &["StorageError", "StopReason"],
     ),
     ("library/engine/src/error/start.rs", &["StartError"]),
-    ("library/little-raft/src/repair/error.rs", &["HealError"]),
+    ("library/node/src/repair/error.rs", &["RepairError"]),
     (
         "library/wal/src/error.rs",
         &["Corruption", "OpenError", "AppendError"],
@@ -32,6 +32,7 @@ const DISTINCTIVE_LEN: usize = 18;
 /// The key phrases of library errors that the server cannot trigger.
 const LIBRARY_ONLY: &[&str] = &[
     "is not among the members",
+    "contains data from outside the cluster",
     "is zero or appears twice",
     "all members are witnesses, so none can become leader",
     "is a witness and cannot have a state machine",
