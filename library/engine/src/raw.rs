@@ -94,6 +94,9 @@ pub trait RawStateMachine: Sized + Send + 'static {
 
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
     ///
+    /// A durable state machine is [committed](DurableStateMachine::commit) next. It may store the
+    /// new state before that, because the call is repeated if the process crashes in between.
+    ///
     /// # Errors
     /// If the disk is full, the call is retried. Any other error stops the replica. After such an
     /// error, a durable state machine must either keep its old state or fail to open at the next
@@ -143,8 +146,8 @@ pub(crate) struct Fatal(Box<dyn std::error::Error + Send + Sync>);
 /// A state machine that stores its state on disk, and resumes from that state after a restart.
 ///
 /// The library takes no periodic snapshots of such a state machine. It retains the log after the
-/// [`last_persisted`](Self::last_persisted) position, and requests a snapshot only for a lagging replica.
-/// `library/examples/kv` is a complete example.
+/// [`last_persisted`](Self::last_persisted) position, and requests a snapshot only for a lagging
+/// replica. `library/examples/kv` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
     /// `library`. This method is called after each batch, before the responses are returned to the
@@ -183,12 +186,14 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// together with [`Context::index`]. Returns the last index that it has stored, or zero.
     ///
     /// Keep that index apart from the arguments of [`commit`](Self::commit), which
-    /// [`last_persisted`](Self::last_persisted) must still return unchanged. After a crash between the two, the
-    /// library replays only its own state up to the index. A retry of one of those commands fails
-    /// with [`ResponseDiscarded`](crate::error::ProposeError::ResponseDiscarded) instead of being applied again.
+    /// [`last_persisted`](Self::last_persisted) must still return unchanged. After a crash between
+    /// the two, the library replays only its own state up to the index. A retry of one of those
+    /// commands fails with [`ResponseDiscarded`](crate::error::ProposeError::ResponseDiscarded)
+    /// instead of being applied again.
     ///
-    /// The index also covers earlier [timers](RawStateMachine::on_timer), so store their effects no later
-    /// than the next command. [`restore`](RawStateMachine::restore) must reset it to zero.
+    /// Store the effects of a [timer](RawStateMachine::on_timer) with the next command or commit,
+    /// whichever comes first. Reset the index to zero in [`restore`](RawStateMachine::restore), and
+    /// when you restore a backup.
     fn applied_index(&self) -> Option<u64> {
         None
     }

@@ -51,6 +51,8 @@
 //! | Upgrade without downtime | [`StateMachine::VERSION`], [`StateMachine::min_version`] |
 //! | Retry after an unknown outcome | [`request::Session`] |
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
+//! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
+//! | Keep existing data | [`Builder::import`] |
 //! | Send requests from outside the cluster | [`Client`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
 //! | Test a state machine or an upgrade | [`testing`] |

@@ -95,8 +95,24 @@ impl MemberChange {
     }
 
     /// Promotes a learner to voter once it has caught up. If the timeout expires first, it remains
-    /// a learner. With [`no_wait_for_promotion`](Self::no_wait_for_promotion), a lagging learner is rejected
-    /// immediately.
+    /// a learner. With [`no_wait_for_promotion`](Self::no_wait_for_promotion), a lagging learner is
+    /// rejected immediately. Promoting a voter has no effect, so this sets the voters:
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [replica, _second, _third] = three(&MemoryCluster::new());
+    /// # replica.propose(1).wait()?;
+    /// # let voters = [ReplicaId(1), ReplicaId(2)];
+    /// let old = replica.status().membership();
+    /// let others = old.voters().filter(|id| !voters.contains(id));
+    /// let change = others.fold(MemberChange::new(), MemberChange::demote); // or `remove`
+    /// let change = voters.iter().copied().fold(change, MemberChange::promote);
+    /// let new = replica.change_members(change).wait()?;
+    /// # assert!(new.voters().eq(voters));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn promote(self, id: impl Into<ReplicaId>) -> Self {
         self.with(Change::SetRole(id.into(), Role::Voter))
     }
@@ -142,7 +158,8 @@ impl MemberChange {
     }
 
     /// Rejects the change unless the membership still has this
-    /// [version](crate::status::Status::members_version).
+    /// [version](crate::status::Status::members_version). The version also increases without a
+    /// request, for example when a new member first responds.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));

@@ -50,6 +50,10 @@ pub trait Host<M: RawStateMachine> {
     fn has_existing_state(&self) -> bool {
         false
     }
+    /// Waits for this long, and returns the addresses from which the replica has been pinged.
+    fn listen(&self, _: Duration) -> Vec<String> {
+        Vec::new()
+    }
     /// Returns the storage, which is not open yet.
     fn storage(&mut self) -> Box<dyn Storage>;
     /// Returns the replies of the peers that respond in time. Fails if the replica is stopping.
@@ -219,10 +223,15 @@ impl<M: RawStateMachine> Node<M> {
         }
     }
 
-    /// Returns whether the replica has no cluster, and must be [configured](Self::configure) before
-    /// the next step.
-    pub fn is_idle(&self) -> bool {
-        matches!(&self.state, State::Discovering(_, _, stored) if self.bootstrap.is_idle_with(stored))
+    /// Returns the state machine if the replica has no cluster, and must be
+    /// [configured](Self::configure) before the next step.
+    pub fn idle(&self) -> Option<&M> {
+        match &self.state {
+            State::Discovering(machine, _, stored) if self.bootstrap.is_idle_with(stored) => {
+                Some(machine)
+            }
+            _ => None,
+        }
     }
 
     /// Replaces the settings with which an idle replica finds its cluster.
@@ -282,19 +291,23 @@ impl<M: RawStateMachine> Node<M> {
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
         let (bootstrap, repairer) = (&self.bootstrap, self.repairer.as_ref());
-        let imports = bootstrap.may_import();
-        if stored.directory == Directory::Empty && host.has_existing_state() && !imports {
+        let is_empty = stored.directory == Directory::Empty;
+        if is_empty && host.has_existing_state() && !bootstrap.may_import() {
             return Err(StartError::ExistingState);
+        }
+        if let Some(time) = bootstrap.listen_time(&stored) {
+            let sources = host.listen(time).into_iter();
+            sources.for_each(|address| bootstrap.foreign_peers.add(address));
         }
         let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
         let (directory_id, join) = (host.new_directory_id(), || host.join());
         let expected = bootstrap.identify(&mut stored, &peers, repairer, directory_id, join)?;
-        let replica =
-            match StartingReplica::open_with(storage, &expected, &mut machine, host.now(), imports)
-            {
-                Ok(replica) => replica,
-                Err(error) => return self.repair_with(machine, error, host),
-            };
+        let (now, import) = (host.now(), bootstrap.import_token());
+        let opened = StartingReplica::open_with(storage, &expected, &mut machine, now, import);
+        let replica = match opened {
+            Ok(replica) => replica,
+            Err(error) => return self.repair_with(machine, error, host),
+        };
         let has_lost_log = stored.directory != Directory::Log;
         if let Some(file) = stored
             .file

@@ -1,6 +1,5 @@
 //! The running state of a node: an engine, its batching, its timers and its shutdown.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,7 +130,7 @@ impl<M: RawStateMachine> Running<M> {
         outputs.events.iter().for_each(|it| self.status.emit(it));
         outputs.ended.wake_all();
         let latest = (raft.membership().version, raft.instance());
-        if mem::replace(&mut self.recorded, Some(latest)) != Some(latest) {
+        if self.recorded.replace(latest) != Some(latest) {
             self.schedule(now, Job::RecordMembers, Duration::ZERO);
         }
         for address in outputs.foreign_peers {

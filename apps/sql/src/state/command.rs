@@ -11,7 +11,7 @@ use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
 /// The first byte of each command, which identifies its format.
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 
 /// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -300,7 +300,8 @@ impl<M: RawStateMachine> Applier<M> {
             // not need an answer.
             ApplyWork::LeaderQuery(_) if self.until_install.is_some() => {}
             ApplyWork::LeaderQuery(query) => {
-                let answer = read_only("answer", || self.state.machine.handle_query(&query)).ok();
+                let answer =
+                    read_only("handle_query", || self.state.machine.handle_query(&query)).ok();
                 done.input = Some(EngineInput::Raft(Input::Answer(query, answer)));
             }
             ApplyWork::Source(wanted) => {
@@ -602,7 +603,7 @@ impl<M: RawStateMachine> Applier<M> {
 
     fn serve(&self, read: Box<dyn ReadTask<M>>) {
         if read.wait().is_awaited() {
-            read.run(&self.state.machine, self.state.position().index);
+            read.run(&self.state.machine, self.state.visible_index());
         }
     }
 

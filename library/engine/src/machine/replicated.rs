@@ -44,7 +44,7 @@ pub struct Replicated<M> {
     /// Whether an entry has been applied since the last commit.
     has_uncommitted: bool,
     /// The entries that the cluster has agreed to skip.
-    pub(super) to_skip: Vec<EntryId>,
+    pub(crate) to_skip: Vec<EntryId>,
     /// The entry that is being applied.
     pub(super) applying: Option<EntryId>,
     pub(super) retry: Retry,
@@ -123,7 +123,7 @@ impl<M: RawStateMachine> Replicated<M> {
 
     /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
     pub fn next_deadline(&self) -> Option<u64> {
-        read_only("wake_at", || self.timer()).ok().flatten()
+        read_only("next_deadline", || self.timer()).ok().flatten()
     }
 
     /// A skipped timer is still set in the state, and would panic again if it fired.
@@ -148,6 +148,11 @@ impl<M: RawStateMachine> Replicated<M> {
     /// Returns the position of the last applied entry.
     pub fn position(&self) -> LogId {
         self.at.position
+    }
+
+    /// Returns the last index whose effects the state machine shows, even during a replay.
+    pub(super) fn visible_index(&self) -> u64 {
+        self.at.position.index.max(self.stored_index)
     }
 
     /// Returns the position of the last applied entry, and the membership at that position.
@@ -277,8 +282,8 @@ impl<M: RawStateMachine> Replicated<M> {
                 .into(),
             ));
         }
-        // `digest` and `next_deadline` may read only committed data, and their results must not depend on
-        // where a replica's batches end.
+        // `digest` and `next_deadline` may read only committed data, and their results must not
+        // depend on where a replica's batches end.
         if self.has_uncommitted && matches!(entry.kind, EntryKind::Digest | EntryKind::Wake) {
             self.commit()?;
         }
@@ -294,6 +299,8 @@ impl<M: RawStateMachine> Replicated<M> {
             let timer = (entry.kind == EntryKind::Wake).then(|| self.next_deadline());
             self.sessions
                 .skip(new.index, session_key(entry), timer.flatten());
+            // A replay could not find the timer, once the state machine has stored later commands.
+            self.commit()?;
             return Ok(Some(Err(ProposeError::Skipped)));
         }
         Ok(match entry.kind {

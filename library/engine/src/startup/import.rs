@@ -5,7 +5,7 @@
 
 use std::io;
 
-use little_raft_core::{Codec, LogId, Membership, SnapshotMeta};
+use little_raft_core::{Codec, Identity, InstanceId, LogId, Membership, Now, SnapshotMeta};
 
 use super::reconcile::reset_log;
 use crate::error::StartError;
@@ -19,16 +19,17 @@ pub(super) fn import<M: RawStateMachine>(
     machine: &mut M,
     storage: &mut dyn Storage,
     opened: &mut Opened,
+    token_hash: u64,
+    now: Now,
 ) -> Result<(), StartError> {
-    let members = &opened.identity.initial_members;
-    if opened.restored.last > 0 || members.len() != 1 {
+    if opened.restored.last > 0 || opened.identity.initial_members.len() != 1 {
         return Ok(());
     }
     // An index from the application's previous log must not be mistaken for one of the new log.
     let position = LogId::new(M::Kind::applied_index(machine).unwrap_or(0) + 1, 1);
     let base = SnapshotMeta {
         position,
-        membership: Membership::initial(members.iter().cloned()),
+        membership: first_membership(&opened.identity, token_hash, now),
         terms: [position].into(),
     };
     let failed = |error: io::Error| StartError::Machine(error.into());
@@ -46,6 +47,20 @@ pub(super) fn import<M: RawStateMachine>(
     }
     storage.append(&[reset_log(&mut opened.restored, &base)])?;
     Ok(())
+}
+
+/// Returns the membership that the first leader would append. Its instance id distinguishes two
+/// imports, which may have different states at the same position.
+fn first_membership(identity: &Identity, token_hash: u64, now: Now) -> Membership {
+    let mut first = Membership::initial(identity.initial_members.iter().cloned());
+    first.members[0].directory_id = Some(identity.directory_id);
+    first.token_hash = Some(token_hash);
+    first.instance = Some(InstanceId {
+        cluster: identity.cluster,
+        created: now.wall,
+        random: identity.directory_id,
+    });
+    first
 }
 
 fn commit<M: RawStateMachine>(machine: &mut M, base: &SnapshotMeta) -> io::Result<()> {

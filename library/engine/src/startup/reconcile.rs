@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft_core::{Entry, LogId, Membership, Restored, SnapshotMeta, Write};
+use little_raft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
 use crate::machine::sessions::{Sessions, library_state};
@@ -67,23 +67,47 @@ pub fn recover<M: RawStateMachine>(
              missing or corrupt ({corruption})"
         )));
     }
-    // Only the cluster's own entries can account for an index that the state machine has stored.
-    if at.position.index == 0 && M::Kind::applied_index(machine) > Some(restored.last) {
-        return Err(StartError::ExistingState);
-    }
     check_same_cluster(&at, opened)?;
     let mut reset = None;
     if restored.term_at(at.position.index) != Some(at.position.term) {
         check_no_entries_lost(&at, opened)?;
         reset = Some(reset_log(&mut restored, &at));
     }
-    restored.hard_state.committed = restored.hard_state.committed.max(at.position.index);
+    let applied = stored_index(machine, &restored, &opened.identity)?.max(at.position.index);
+    restored.hard_state.committed = restored.hard_state.committed.max(applied);
     Ok(Reconciled {
         restored,
         at,
         sessions,
         reset,
     })
+}
+
+/// Returns the index in this log up to which the state machine has stored commands by itself.
+///
+/// Commands up to that index are not applied again, so an index from another log would drop them.
+/// The exception is a replica that has lost its log, because it receives the same entries again.
+fn stored_index<M: RawStateMachine>(
+    machine: &M,
+    log: &Restored,
+    identity: &Identity,
+) -> Result<u64, StartError> {
+    let members = newest_membership(log);
+    let own = members.member(identity.replica);
+    let is_bound = own.is_some_and(|own| own.directory_id == Some(identity.directory_id));
+    match M::Kind::applied_index(machine).unwrap_or(0) {
+        _ if members.instance.is_some() && !is_bound => Ok(0),
+        index if index <= log.last => Ok(index),
+        _ if log.last == 0 => Err(StartError::ExistingState),
+        index => {
+            let text = format!(
+                "`applied_index` returns {index}, but the log ends at {}; a state that was restored \
+                 from a backup must reset it to zero",
+                log.last
+            );
+            Err(StartError::Machine(io::Error::other(text).into()))
+        }
+    }
 }
 
 /// Checks that the state at `at` belongs to the same cluster as the log.

@@ -56,11 +56,11 @@ impl StartingReplica {
         machine: &mut M,
         now: Now,
     ) -> Result<Self, StartError> {
-        Self::open_with(storage, bootstrap, machine, now, false)
+        Self::open_with(storage, bootstrap, machine, now, None)
     }
 
-    /// Like [`open`](Self::open). If `imports` is set, a sole initial member without a log keeps the
-    /// state of `machine`.
+    /// Like [`open`](Self::open). If `import_token` is set, a sole initial member without a log
+    /// keeps the state of `machine`, and starts a cluster with that token hash.
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl StartingReplica {
         bootstrap: &Identity,
         machine: &mut M,
         now: Now,
-        imports: bool,
+        import_token: Option<u64>,
     ) -> Result<Self, StartError> {
         let mut opened = storage.open(bootstrap)?;
         validate::complete(&mut opened);
@@ -83,8 +83,8 @@ impl StartingReplica {
         if opened.restored.hard_state.is_rolled_back {
             return Err(StartError::RolledBack);
         }
-        if imports {
-            import(machine, &mut *storage, &mut opened)?;
+        if let Some(token_hash) = import_token {
+            import(machine, &mut *storage, &mut opened, token_hash, now)?;
         }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;

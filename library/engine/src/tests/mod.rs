@@ -41,6 +41,7 @@ mod sessions;
 mod slow_network;
 mod snapshots;
 mod stall;
+mod stores;
 mod timers;
 mod versions;
 

@@ -80,7 +80,7 @@ impl<M: RawStateMachine> Driver<M> {
 
     fn start_locally(&mut self) -> Result<(), StartError> {
         while self.node.running().is_none() && self.log_at.is_none() {
-            if self.node.is_idle() {
+            if self.node.idle().is_some() {
                 self.host.runtime.become_idle();
             }
             if self.node.needs_peers() {
@@ -120,8 +120,8 @@ impl<M: RawStateMachine> Driver<M> {
             }
         }
         self.check_stop()?;
-        if self.node.is_idle() {
-            if self.host.accept_invitation()? {
+        if let Some(machine) = self.node.idle() {
+            if self.host.accept_invitation(machine)? {
                 self.node.configure(self.host.settings.plan_bootstrap());
             }
             return Ok(());

@@ -46,11 +46,19 @@ impl<M: RawStateMachine> RealHost<M> {
 
 impl<M: RawStateMachine> Host<M> for RealHost<M> {
     fn create_machine(&mut self) -> Result<M, StorageError> {
+        if self.settings.owns_state_dir {
+            self.settings.prepare_state_dir()?;
+        }
         (self.factory)(&self.settings.chosen_state_dir())
     }
 
     fn has_existing_state(&self) -> bool {
         self.settings.has_existing_state
+    }
+
+    fn listen(&self, time: Duration) -> Vec<String> {
+        self.settings.stopping.wait(time);
+        self.runtime.invitations(Duration::ZERO).sources
     }
 
     fn storage(&mut self) -> Box<dyn Storage> {

@@ -1,6 +1,7 @@
 //! Replicas that start before their cluster is known.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use little_raft_engine::error::StartError;
 use little_raft_engine::pending::Pending;
@@ -10,7 +11,7 @@ use little_raft_node::SLOW_PROBE;
 use super::Builder;
 use super::host::RealHost;
 use crate::replica::Replica;
-use crate::runtime::Invitation;
+use crate::runtime::{Invitation, Invitations};
 
 impl<M: RawStateMachine> Builder<M> {
     /// Starts the replica at `address` without a cluster, instead of setting
@@ -18,8 +19,9 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// The replica waits until it is [initialized](Replica::initialize), or until a cluster with the
     /// same [token](crate::config::BootstrapOptions::token) [adds](Replica::change_members) its id
-    /// and address. Until then, it does not vote, and requests fail with `NoLeader`. A replica that
-    /// already belongs to a cluster resumes as its member, even if it has lost its data.
+    /// and address. Until then, it does not vote, and all requests except
+    /// [`read_stale`](Replica::read_stale) fail with `NoLeader`. A replica that already belongs to a
+    /// cluster resumes as its member, even if it has lost its data.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -59,15 +61,13 @@ impl<M: RawStateMachine> Replica<M> {
 
 impl<M: RawStateMachine> RealHost<M> {
     /// Waits for invitations, and changes the settings if one is acceptable. Returns whether it is.
-    pub(super) fn accept_invitation(&mut self) -> Result<bool, StartError> {
-        let (settings, mut sources) = (&mut self.settings, BTreeSet::new());
-        let mut is_initialized = false;
-        for invitation in self.runtime.invitations() {
-            match invitation {
-                Invitation::Initialize => is_initialized = true,
-                Invitation::Ping(source) => drop(sources.insert(source)),
-            }
-        }
+    pub(super) fn accept_invitation(&mut self, machine: &M) -> Result<bool, StartError> {
+        let Invitations {
+            is_initialized,
+            sources,
+        } = self.runtime.invitations(Duration::MAX);
+        self.runtime.serve_stale_reads(machine);
+        let (settings, sources) = (&mut self.settings, BTreeSet::from_iter(sources));
         let bootstrap = settings.plan_bootstrap();
         let peers = self.peers.probe(&sources, SLOW_PROBE);
         // A cluster that already lists this replica takes precedence over a new one.

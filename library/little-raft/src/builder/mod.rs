@@ -74,6 +74,8 @@ pub struct Builder<M> {
     state_dir: Option<PathBuf>,
     /// Whether the state directory had files before the library first opened it.
     has_existing_state: bool,
+    /// Whether the library creates the directory of the state machine.
+    owns_state_dir: bool,
     imports: bool,
     /// Whether the replica waits to be initialized or added.
     is_idle: bool,
@@ -115,6 +117,7 @@ impl<M: RawStateMachine> Builder<M> {
             layout: None,
             state_dir: None,
             has_existing_state: false,
+            owns_state_dir: false,
             imports: false,
             is_idle: false,
             before_repair: None,
@@ -371,13 +374,8 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.has_data_dir() {
             return Err(StartError::NoDataDir);
         }
-        self.check()?;
-        self.inspect_state_dir()?;
-        let owns_dir = self.layout.is_none();
+        self.owns_state_dir = self.layout.is_none();
         self.launch(move |dir| {
-            if owns_dir {
-                state_dir::create(dir)?;
-            }
             open(dir).map_err(|error| match error.kind() {
                 io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
                 _ => error.into(),

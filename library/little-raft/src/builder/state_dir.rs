@@ -67,19 +67,17 @@ impl<M: RawStateMachine> Builder<M> {
         }
     }
 
-    /// Records whether the state directory is empty before the state machine first opens it.
-    /// Afterward, its files no longer show whether it contains data.
-    pub(super) fn inspect_state_dir(&mut self) -> Result<(), StorageError> {
-        let marker = self.chosen_data_dir().join(STARTED_EMPTY);
-        if self.layout.is_some() || marker.exists() {
-            return Ok(());
-        }
-        let files = fs::read_dir(self.chosen_state_dir());
-        self.has_existing_state = files.is_ok_and(|mut files| files.next().is_some());
-        if !self.has_existing_state {
-            create(&self.chosen_data_dir())?;
+    /// Creates the state directory, and records whether it is empty before the state machine opens
+    /// it. Afterward, its files no longer show whether it contains data.
+    pub(super) fn prepare_state_dir(&mut self) -> Result<(), StorageError> {
+        let (dir, data_dir) = (self.chosen_state_dir(), self.chosen_data_dir());
+        create(&dir)?;
+        let marker = data_dir.join(STARTED_EMPTY);
+        if !marker.exists() && fs::read_dir(dir)?.next().is_none() {
+            create(&data_dir)?;
             RealDisk.replace_file(&marker, &[])?;
         }
+        self.has_existing_state = !marker.exists();
         Ok(())
     }
 }

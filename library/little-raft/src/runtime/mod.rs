@@ -55,7 +55,7 @@ pub(crate) use self::background::Background;
 pub(crate) use self::feed::Entries;
 use self::feed::Feed;
 use self::idle::INVITATIONS;
-pub(crate) use self::idle::Invitation;
+pub(crate) use self::idle::{Invitation, Invitations};
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 use self::read_snapshot::Downloads;
@@ -246,6 +246,7 @@ impl<M: RawStateMachine> Runtime<M> {
         if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
             cause.discard(work);
         }
+        self.invite(Invitation::Work);
     }
 
     fn enqueue<T>(&self, queue: &Queue<T>, item: T, bytes: usize) -> Result<(), (T, Unavailable)> {

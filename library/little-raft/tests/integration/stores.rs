@@ -5,12 +5,15 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use little_raft::cluster::{MemberChange, MemoryCluster};
+use little_raft::config::Options;
 use little_raft::error::{ProposeError, StartError, StopReason};
-use little_raft::raw::{self, Durable, Encoding, LibraryState, LogId};
+use little_raft::raw::{self, Durable, DurableStateMachine, Encoding, LibraryState, LogId};
 use little_raft::request::ProposeOptions;
 use little_raft::{Builder, Context, Replica, testing};
+use little_raft_tools::restore::{Restoration, restore_cluster};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{Dir, Journal, await_start, outcome, response, stop, timing, until};
@@ -110,6 +113,10 @@ impl raw::RawStateMachine for Store {
         Ok(self.current.total)
     }
 
+    fn digest(&self) -> Option<u64> {
+        Some(self.current.total)
+    }
+
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(self.current.total.to_le_bytes().into())
     }
@@ -118,11 +125,14 @@ impl raw::RawStateMachine for Store {
         let mut total = [0; 8];
         snapshot.read_exact(&mut total)?;
         (self.current.total, self.current.applied) = (u64::from_le_bytes(total), 0);
+        if self.mode == Mode::PerCommand {
+            self.write()?;
+        }
         Ok(())
     }
 }
 
-impl raw::DurableStateMachine for Store {
+impl DurableStateMachine for Store {
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         if self.crashes {
             return Err(io::Error::other("crash"));
@@ -178,6 +188,30 @@ impl Hosts {
         (store.current.total, store.current.applied) = (100, 50);
         store.write().unwrap();
     }
+
+    fn idle(&self, id: u64) -> Builder<Store> {
+        let builder = Replica::builder(id).data_dir(self.0.0.join(id.to_string()));
+        builder.cluster(self.1.link(id)).timing(timing()).idle(id)
+    }
+
+    /// Starts three voters with an imported total of 100.
+    fn imported(&self) -> [Replica<Store>; 3] {
+        self.fill(1, Mode::PerCommand);
+        [1, 2, 3].map(|id| {
+            let replica = start(self.builder(id).import(), Mode::PerCommand).unwrap();
+            until("the promotion", || replica.status().is_voter.then_some(()));
+            replica
+        })
+    }
+}
+
+/// Opens a store whose `commit` fails.
+fn crashing(dir: &Path) -> io::Result<Store> {
+    let store = Store::open(dir, Mode::PerCommand)?;
+    Ok(Store {
+        crashes: true,
+        ..store
+    })
 }
 
 fn start(builder: Builder<Store>, mode: Mode) -> Result<Replica<Store>, StartError> {
@@ -277,6 +311,103 @@ fn existing_data_is_rejected_unless_it_is_imported() {
             "{rejected:?}"
         );
     }
+}
+
+#[test]
+fn interrupted_import_of_an_idle_replica_is_repeated() {
+    let hosts = Hosts::new();
+    hosts.fill(1, Mode::PerCommand);
+    let first = hosts.idle(1).import().start_durable(crashing).unwrap();
+    let stale = outcome(first.read_stale(|store| store.current.total));
+    assert_eq!(stale.map(|read| read.value), Ok(100));
+    assert!(outcome(first.initialize()).is_err());
+    stop([first]);
+
+    let _first = start(hosts.idle(1).import(), Mode::PerCommand).unwrap();
+    let second = start(hosts.builder(2), Mode::PerCommand).unwrap();
+    assert_eq!(total(&second), 100);
+}
+
+#[test]
+fn wiped_importer_without_a_member_file_rejoins() {
+    let hosts = Hosts::new();
+    let [first, _second, _third] = hosts.imported();
+    stop([first]);
+    fs::remove_dir_all(hosts.0.0.join("1")).unwrap();
+    fs::remove_file(hosts.0.0.join("1.member")).unwrap();
+
+    let builder = hosts.builder(1).bootstrap(|it| it.wait_for_all = true);
+    assert_eq!(
+        total(&start(builder.import(), Mode::PerCommand).unwrap()),
+        100
+    );
+}
+
+#[test]
+fn importer_is_repaired_after_its_state_has_diverged() {
+    let hosts = Hosts::new();
+    stop(hosts.imported());
+    let mut store = Store::open(&hosts.0.0.join("1/state"), Mode::PerCommand).unwrap();
+    store.current.total = 7;
+    store.write().unwrap();
+
+    let [first, second, _third] = [1, 2, 3].map(|id| {
+        let options = |it: &mut Options| it.digest_interval = Duration::from_millis(100);
+        start(hosts.builder(id).options(options), Mode::PerCommand).unwrap()
+    });
+    until("the repair", || {
+        outcome(second.propose(0)).ok()?;
+        let total = outcome(first.read(|store| store.current.total));
+        (total == Ok(100)).then_some(())
+    });
+}
+
+#[test]
+fn index_in_a_restored_backup_is_rejected() {
+    let hosts = Hosts::new();
+    let restoration = Restoration::new(1, [(1, "1")], "backup");
+    restore_cluster(hosts.0.0.join("1"), &restoration).unwrap();
+    hosts.fill(1, Mode::PerCommand);
+    let mut store = Store::open(&hosts.0.0.join("1/state"), Mode::PerCommand).unwrap();
+    let (position, library) = restoration.machine_at();
+    store.commit(position, &library).unwrap();
+    let error = start(hosts.builder(1), Mode::PerCommand).unwrap_err();
+    assert!(error.to_string().contains("reset it to zero"), "{error}");
+}
+
+#[test]
+fn stored_commands_are_committed_and_visible_without_a_leader() {
+    let hosts = Hosts::new();
+    let [first, second, third] = hosts.imported();
+    let index = outcome(second.propose_with(1, ProposeOptions::new()))
+        .unwrap()
+        .index;
+    assert_eq!(total(&first), 101);
+    drop(first.propose(CRASH));
+    until("the crash", || first.status().stopped);
+    stop([first, second, third]);
+
+    let first = start(hosts.builder(1), Mode::PerCommand).unwrap();
+    let stale = outcome(first.read_stale(|store| store.current.clone())).unwrap();
+    assert!(stale.value.applied > index && stale.applied >= stale.value.applied);
+    until("the replay", || {
+        (first.status().applied >= stale.value.applied).then_some(())
+    });
+}
+
+#[test]
+fn restore_is_repeated_after_a_crash_before_the_commit() {
+    let hosts = Hosts::new();
+    hosts.fill(1, Mode::PerCommand);
+    let first = start(hosts.builder(1).import(), Mode::PerCommand).unwrap();
+    let second = hosts.builder(2).start_durable(crashing).unwrap();
+    until("the crash", || second.status().stopped);
+    stop([second]);
+    assert_eq!(outcome(first.propose(1)), Ok(101));
+    assert_eq!(
+        total(&start(hosts.builder(2), Mode::PerCommand).unwrap()),
+        101
+    );
 }
 
 #[test]

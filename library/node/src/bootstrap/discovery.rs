@@ -40,6 +40,7 @@ impl Bootstrap {
     /// Returns whether a replica with this data contacts its peers before it opens its storage.
     pub(crate) fn needs_peers(&self, stored: &Stored) -> bool {
         (self.joins() && stored.directory != Directory::Log)
+            || self.listen_time(stored).is_some()
             || !self.addresses_to_probe(stored).is_empty()
     }
 

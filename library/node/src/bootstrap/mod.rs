@@ -215,6 +215,19 @@ impl Bootstrap {
                 .is_some_and(|it| it.len() == 1)
     }
 
+    /// Returns the token hash for an import. An interrupted import is repeated at the next start,
+    /// when the replica is no longer idle, so only the storage can tell whether one is due.
+    pub(crate) fn import_token(&self) -> Option<u64> {
+        self.imports.then(|| token_hash(&self.settings.token))
+    }
+
+    /// Returns how long to listen for members before an import. Afterward, the replica has a log,
+    /// so the Raft core does not listen.
+    pub(crate) fn listen_time(&self, stored: &Stored) -> Option<Duration> {
+        let is_new = stored.directory == Directory::Empty;
+        (is_new && self.waits_for_all && self.may_import()).then_some(LISTEN_TIME)
+    }
+
     fn joins(&self) -> bool {
         self.settings.initial_members.is_none()
     }

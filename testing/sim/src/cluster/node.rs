@@ -49,6 +49,7 @@ pub(super) struct SimHost<'w, 'a, M: RawStateMachine<Response: Debug>> {
 
 impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
     /// Takes steps until the engine has started, or else returns the node and its last step.
+    #[expect(clippy::result_large_err, reason = "a start is rare")]
     pub(super) fn advance(self, host: &SimHost<'_, '_, M>) -> Result<Started<M>, (Self, Step)> {
         let full = || {
             host.peers
@@ -85,6 +86,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
 type Factory<'f, N> = &'f dyn Fn() -> Result<N, StorageError>;
 
 impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
+    #[expect(clippy::result_large_err, reason = "a start is rare")]
     fn advance<N: RawStateMachine>(
         &self,
         mut node: Box<Node<N>>,
