@@ -14,8 +14,8 @@ pub struct Config {
     pub id: ReplicaId,
     /// The id of the replica's data directory.
     pub directory_id: u64,
-    /// The incarnation number, as computed by [`Identity::next_incarnation`]. It should increase with
-    /// every restart.
+    /// The incarnation number, as computed by [`Identity::next_incarnation`]. It should increase
+    /// with every restart.
     pub incarnation: u64,
     /// Whether the replica joined a running cluster, as opposed to being an initial member.
     pub has_joined: bool,

@@ -275,8 +275,8 @@ pub struct Identity {
     /// The id of the data directory, a random nonzero number chosen when the directory is created.
     pub directory_id: u64,
     /// The incarnation number. The storage provides a counter that starts at 1 and increases with
-    /// each restart, and [`next_incarnation`](Self::next_incarnation) derives the final value from that
-    /// counter.
+    /// each restart, and [`next_incarnation`](Self::next_incarnation) derives the final value from
+    /// that counter.
     pub incarnation: u64,
     /// The members that the cluster was bootstrapped with.
     pub initial_members: Vec<Member>,

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 /// [`wait`](Self::wait).
 ///
 /// The operation runs whether or not the `Pending` is polled, and dropping the `Pending` does not
-/// cancel the operation, except for a read that has not run yet. A `Pending` always resolves, even if
-/// the replica stops or panics.
+/// cancel the operation, except for a read that has not run yet. A `Pending` always resolves, even
+/// if the replica stops or panics.
 #[must_use = "dropping this discards the result, and cancels only a read"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,

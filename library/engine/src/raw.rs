@@ -77,8 +77,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
     ///
     /// After an error, this replica stops applying later commands and retries the failed command
     /// with backoff, so a failed attempt must be safe to repeat. There are two exceptions:
-    /// [`io::ErrorKind::InvalidData`] means that the local state is corrupt and starts a repair, and
-    /// a [`fatal`] error stops the replica.
+    /// [`io::ErrorKind::InvalidData`] means that the local state is corrupt and starts a repair,
+    /// and a [`fatal`] error stops the replica.
     fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response>;
 
     /// Returns a consistent view of the current state. The library writes the view out in the

@@ -49,7 +49,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// serde encodes a `Vec<u8>` one number at a time, which is about ten times slower than a `String`.
 /// Mark such a field with `#[serde(with = "serde_bytes")]`, or use `serde_bytes::ByteBuf`.
 ///
-/// To use another encoding or to keep the state on disk, implement [`RawStateMachine`](raw::RawStateMachine) instead.
+/// To use another encoding or to keep the state on disk, implement
+/// [`RawStateMachine`](raw::RawStateMachine) instead.
 pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned + Send + 'static;
@@ -96,8 +97,8 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
         0
     }
 
-    /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any. The library checks
-    /// it after each batch of commands, so timers survive restarts and failovers.
+    /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any. The library
+    /// checks it after each batch of commands, so timers survive restarts and failovers.
     ///
     /// ```
     /// # use std::collections::BTreeMap;
@@ -128,11 +129,13 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
         None
     }
 
-    /// Handles the timer, once [`Context::time`] has reached [`next_deadline`](Self::next_deadline).
+    /// Handles the timer, once [`Context::time`] has reached
+    /// [`next_deadline`](Self::next_deadline).
     ///
     /// This method runs at the same log index on every replica, and must follow the same rules as
     /// [`apply`](Self::apply). If an operator skips a call that panics, the timer no longer fires
-    /// for that value of `next_deadline`, until the cluster reaches a higher [`VERSION`](Self::VERSION).
+    /// for that value of `next_deadline`, until the cluster reaches a higher
+    /// [`VERSION`](Self::VERSION).
     fn on_timer(&mut self, context: &Context) {
         let _ = context;
     }

@@ -78,8 +78,9 @@
 //! # Reading the source
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
-//! drives the state machine, and `littleraft-node` contains the lifecycle. This crate adds the public
-//! API and the threads: start with `replica.rs` and `builder/mod.rs`, and then read `runtime/mod.rs`.
+//! drives the state machine, and `littleraft-node` contains the lifecycle. This crate adds the
+//! public API and the threads: start with `replica.rs` and `builder/mod.rs`, and then read
+//! `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;

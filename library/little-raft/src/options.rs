@@ -147,8 +147,8 @@ pub struct BootstrapOptions {
     /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
     /// replicas.
     pub witnesses: Vec<ReplicaId>,
-    /// How long a new cluster waits for all initial members before it starts with a majority. Any of
-    /// them might have the data of an existing cluster. Defaults to 10 s.
+    /// How long a new cluster waits for all initial members before it starts with a majority. Any
+    /// of them might have the data of an existing cluster. Defaults to 10 s.
     pub wait_for_members: Duration,
     /// Whether a new cluster waits for all initial members indefinitely.
     ///

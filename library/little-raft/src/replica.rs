@@ -301,8 +301,9 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method, bypassing the
-    /// log. Use it for data that only the leader has, and that may be lost in a failover.
+    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
+    /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
+    /// failover.
     ///
     /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
     /// again after a failover, so the state machine may receive it more than once.
@@ -377,10 +378,12 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Resolves once the replica has found its cluster and opened its storage, or has begun a
-    /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader yet.
+    /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader
+    /// yet.
     ///
     /// Until then, the [status](Self::status) has no cluster id and no members. Requests are queued,
-    /// and their timeouts start afterward.
+    /// and their timeouts start afterward. An [idle](crate::Builder::idle) replica rejects them
+    /// instead, so wait for this before you use a replica that has just been added.
     ///
     /// # Errors
     /// Returns an error if the cluster rejects a [join](crate::Builder::join) or does not respond, or

@@ -41,8 +41,8 @@ impl Inbound {
         lock(&self.connections).insert(number, connection);
     }
 
-    /// Records the greeting of a connection for requests. Above `limit` such connections, closes the
-    /// one that has been idle for the longest time, and returns `false` if none is idle.
+    /// Records the greeting of a connection for requests. Above `limit` such connections, closes
+    /// the one that has been idle for the longest time, and returns `false` if none is idle.
     pub(crate) fn add_caller(&self, number: u64, limit: usize) -> bool {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {

@@ -1,8 +1,8 @@
 //! The lifecycle and the data directory of a Little Raft replica.
 //!
-//! Applications should use the `littleraft` crate, which drives a [`Node`] on threads. The simulator
-//! drives the same node in virtual time, and the offline tools share its files. The items of this
-//! crate may change in any release.
+//! Applications should use the `littleraft` crate, which drives a [`Node`] on threads. The
+//! simulator drives the same node in virtual time, and the offline tools share its files. The items
+//! of this crate may change in any release.
 //!
 //! To read the source, start with `lifecycle.rs` and `running.rs`. `bootstrap` finds the cluster,
 //! `repair` restores lost data, `skip` handles poison entries, `status` publishes the status, and

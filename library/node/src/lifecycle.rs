@@ -7,9 +7,9 @@
 //!    +------------- Repairing <------+
 //! ```
 //!
-//! A driver calls [`Node::step`] until an engine has started, and then passes inputs to [`Running`].
-//! When that engine must stop, the driver calls [`Node::stop_engine`], waits for the workers, and
-//! continues to step, in case a repair follows. The drivers are the Raft thread of
+//! A driver calls [`Node::step`] until an engine has started, and then passes inputs to
+//! [`Running`]. When that engine must stop, the driver calls [`Node::stop_engine`], waits for the
+//! workers, and continues to step, in case a repair follows. The drivers are the Raft thread of
 //! `littleraft` and the simulator.
 
 use std::collections::BTreeSet;

@@ -42,9 +42,9 @@ impl Recovery {
         }
     }
 
-    /// Sets the [durable position](little_raft::raw::DurableStateMachine::last_persisted) of a durable
-    /// state machine. The recovery is rejected if the replica could not start with its state
-    /// machine at that position.
+    /// Sets the [durable position](little_raft::raw::DurableStateMachine::last_persisted) of a
+    /// durable state machine. The recovery is rejected if the replica could not start with its
+    /// state machine at that position.
     pub fn machine_at(mut self, position: LogId) -> Self {
         self.machine_at = Some(position);
         self

@@ -32,7 +32,8 @@ impl<M: RawStateMachine> Engine<M> {
         self.versions.applied = versions;
     }
 
-    /// Returns the highest version that this replica agrees to. The limit only prevents an increase.
+    /// Returns the highest version that this replica agrees to. The limit only prevents an
+    /// increase.
     fn offered_version(&self) -> u32 {
         let limit = self.config.max_version.max(self.versions.applied.cluster());
         self.versions.binary.min(limit)

@@ -38,8 +38,8 @@ pub struct Replicated<M> {
     /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
     is_durable: bool,
-    /// The last index that the state machine had stored by itself at startup. Up to that index, only
-    /// the library's own state is replayed.
+    /// The last index that the state machine had stored by itself at startup. Up to that index,
+    /// only the library's own state is replayed.
     stored_index: u64,
     /// Whether an entry has been applied since the last commit.
     has_uncommitted: bool,

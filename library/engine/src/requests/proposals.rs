@@ -148,7 +148,11 @@ impl<R: Send + 'static> Proposals<R> {
         let may_follow = |last: &Attempt<R>| {
             self.term == raft.term() && self.numbers.has_same_prefix(last.number)
         };
-        if raft.leader().is_none() || !last.is_none_or(may_follow) {
+        // A new member may receive snapshots, which would hide the outcome of a command, until its
+        // log reaches the entry that added it.
+        let id = raft.config().id;
+        let is_new = raft.leader() != Some(id) && raft.membership().member(id).is_none();
+        if raft.leader().is_none() || is_new || !last.is_none_or(may_follow) {
             None
         } else if self.has_sendable() {
             Some(self.retry_at)

@@ -1,6 +1,9 @@
 //! Snapshot triggers, catching up from a snapshot, and log retention.
 
-use super::cluster::{Cluster, TICK};
+use little_raft_core::Change;
+use little_raft_core::message::MessageClass;
+
+use super::cluster::{Cluster, TICK, voter};
 use super::*;
 use crate::event::Event;
 
@@ -114,4 +117,23 @@ fn follower_needs_only_one_snapshot_under_write_load() {
     let journal = cluster.read(lagging).unwrap();
     assert!(journal.commands == cluster.read(leader).unwrap().commands);
     assert_eq!(journal.snapshots_restored, 1);
+}
+
+#[test]
+fn new_member_holds_commands_until_it_has_caught_up() {
+    let (mut cluster, leader, _) = <Cluster>::start_with(3, |it| it.applier.snapshot_entries = 5);
+    cluster.until(|cluster| {
+        cluster.propose(leader, "x").unwrap();
+        cluster.nodes[leader].has_compacted(1)
+    });
+    let new = cluster.add_node();
+    cluster.drop_messages(|message| message.class() == MessageClass::Snapshot);
+    drop(cluster.nodes[leader].change(Change::Add(voter(new))));
+    cluster.until(|cluster| cluster.nodes[new].raft().leader().is_some());
+    let first = cluster.nodes[new].propose("first");
+    cluster.pass(10 * TICK);
+    cluster.take_snapshot(leader).unwrap();
+    let count = cluster.read(leader).unwrap().commands.len();
+    cluster.heal();
+    assert_eq!(cluster.wait(first), Ok(count + 1));
 }

@@ -17,11 +17,11 @@ impl<M: RawStateMachine> Builder<M> {
     /// Starts the replica at `address` without a cluster, instead of setting
     /// [`members`](Self::members) or [`join`](Self::join).
     ///
-    /// The replica waits until it is [initialized](Replica::initialize), or until a cluster with the
-    /// same [token](crate::config::BootstrapOptions::token) [adds](Replica::change_members) its id
-    /// and address. Until then, it does not vote, and all requests except
-    /// [`read_stale`](Replica::read_stale) fail with `NoLeader`. A replica that already belongs to a
-    /// cluster resumes as its member, even if it has lost its data.
+    /// The replica waits until it is [initialized](Replica::initialize), or until a cluster with
+    /// the same [token](crate::config::BootstrapOptions::token) [adds](Replica::change_members) its
+    /// id and address. Until then, it does not vote, and all requests except
+    /// [`read_stale`](Replica::read_stale) fail with `NoLeader`. A replica that already belongs to
+    /// a cluster resumes as its member, even if it has lost its data.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -46,7 +46,7 @@ impl<M: RawStateMachine> Builder<M> {
 
 impl<M: RawStateMachine> Replica<M> {
     /// Makes an [idle](Builder::idle) replica the only member of a new cluster, and resolves like
-    /// [`started`](Self::started). Call it on one replica, and then add the others.
+    /// [`started`](Self::started). Call it on exactly one replica, and then add the others.
     ///
     /// It has no effect on a replica that already belongs to a cluster, or that has lost its data
     /// but still has its member file, so it can be called at every start.

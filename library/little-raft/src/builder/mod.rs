@@ -51,8 +51,8 @@ impl<M: RawStateMachine> Replica<M> {
 
 /// A builder that configures and starts a [`Replica`].
 ///
-/// One of [`members`](Self::members), [`join`](Self::join) and [`idle`](Self::idle) is required. All
-/// other settings have defaults.
+/// One of [`members`](Self::members), [`join`](Self::join) and [`idle`](Self::idle) is required.
+/// All other settings have defaults.
 #[must_use = "a builder does nothing until `start` is called"]
 pub struct Builder<M> {
     id: ReplicaId,
@@ -201,6 +201,9 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Sets the directory for the log, the snapshots and the state of a durable state machine.
     /// Defaults to `little-raft-<id>` in the working directory.
+    ///
+    /// The replica also writes the small file `<dir>.member` next to it, which detects a lost
+    /// directory.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
         self
@@ -353,8 +356,8 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// `open` opens or creates the state in the given [directory](Self::state_dir). It must fail
     /// with [`InvalidData`](io::ErrorKind::InvalidData) if the state is corrupt. The library then
-    /// moves the directory aside, calls `open` again and fetches the state from another replica. Any
-    /// other error leaves the directory untouched.
+    /// moves the directory aside, calls `open` again and fetches the state from another replica.
+    /// Any other error leaves the directory untouched.
     ///
     /// `open` is also called after each [repair](Self::repair) of a running replica, once the
     /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
@@ -363,7 +366,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// # Errors
     /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
     /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set. If the
-    /// directory contains data from outside the cluster, the replica must [`import`](Self::import) it.
+    /// directory contains data from outside the cluster, the replica must [`import`](Self::import)
+    /// it.
     pub fn start_durable(
         mut self,
         mut open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,

@@ -34,9 +34,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// Makes the existing state of this replica the initial state of a new cluster. The state is
     /// whatever the factory returns or opens at the first start, and is never imported again.
     ///
-    /// The replica must be the only initial member, or be [initialized](crate::Replica::initialize).
-    /// Members that are added later receive a snapshot. On a replica that joins a cluster, this
-    /// setting has no effect, so all replicas can share it.
+    /// The replica must be the only initial member, or be
+    /// [initialized](crate::Replica::initialize). Members that are added later receive a snapshot.
+    /// On a replica that joins a cluster, this setting has no effect, so all replicas can share it.
     pub fn import(mut self) -> Self {
         self.imports = true;
         self

@@ -31,8 +31,8 @@ impl<M: RawStateMachine> Client<M> {
     /// the new leader.
     ///
     /// # Errors
-    /// Returns an error if no leader responds in time, or if the transfer fails. A transfer that has
-    /// started is not retried, because it delays proposals.
+    /// Returns an error if no leader responds in time, or if the transfer fails. A transfer that
+    /// has started is not retried, because it delays proposals.
     pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, ClientError> {
         self.run(0, self.timeout, move |client, deadline| {
             loop {

@@ -67,8 +67,8 @@ const THREADS_MAX: usize = 32;
 ///
 /// No method blocks. Up to 32 requests run concurrently on background threads, in no particular
 /// order. Up to 4,096 more, totaling at most 64 MiB, are queued, and further requests fail with
-/// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits. Dropping the
-/// last one closes the client's session in the background.
+/// [`ClientError::Busy`]. Clones are cheap, and share the connections and these limits. Dropping
+/// the last one closes the client's session in the background.
 ///
 /// Unless the replicas use TLS, anyone who can reach a replica's port can send these requests.
 pub struct Client<M: RawStateMachine> {

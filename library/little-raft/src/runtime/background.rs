@@ -93,7 +93,8 @@ impl<M: RawStateMachine> Background<M> {
         self.recorder.submit(bytes, write).is_ok()
     }
 
-    /// Runs a job on its own thread, so that a long scan or an unresponsive peer delays nothing else.
+    /// Runs a job on its own thread, so that a long scan or an unresponsive peer delays nothing
+    /// else.
     pub(super) fn start(&self, job: Job) {
         let (state, peers) = (self.state.clone(), self.peers.clone());
         let started = self.runtime.spawn("raft-job", move |runtime| {

@@ -13,7 +13,8 @@ use little_raft_node::{Job, Node, NodeInput, Running, clock};
 use super::{Background, Runtime};
 
 impl<M: RawStateMachine> Runtime<M> {
-    /// Runs the node's engine until it stops, and then completes its requests and joins its workers.
+    /// Runs the node's engine until it stops, and then completes its requests and joins its
+    /// workers.
     pub(crate) fn run_engine(self: &Arc<Self>, node: &mut Node<M>, background: Background<M>) {
         let running = node.running_mut().expect("engine should have started");
         let cluster = &background.peers.0.cluster;

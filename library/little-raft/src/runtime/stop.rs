@@ -1,9 +1,9 @@
 //! Shuts down a replica, on request or after a failure. All pending requests are completed, and all
 //! threads exit.
 //!
-//! Shutdown starts by closing the inbox, after a leader has transferred leadership. The Raft thread then rejects the remaining inputs,
-//! completes the pending requests and joins the other threads. Callers that are waiting for the
-//! shutdown itself are notified last.
+//! Shutdown starts by closing the inbox, after a leader has transferred leadership. The Raft thread
+//! then rejects the remaining inputs, completes the pending requests and joins the other threads.
+//! Callers that are waiting for the shutdown itself are notified last.
 
 use std::any::Any;
 use std::collections::VecDeque;

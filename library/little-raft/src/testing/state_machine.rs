@@ -84,8 +84,8 @@ where
     })
 }
 
-/// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that it
-/// resumes from each commit after it is reopened. `open` receives empty subdirectories of `dir`.
+/// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that
+/// it resumes from each commit after it is reopened. `open` receives empty subdirectories of `dir`.
 ///
 /// # Errors
 /// Returns the first violated requirement.

@@ -47,6 +47,8 @@ fn replacement_swaps_voters_in_one_step() {
         test_cluster.at(old).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
+    let membership = test_cluster.at(old).status().membership();
+    assert_eq!(membership.member(old.into()), None);
     outcome(new.propose("on".into())).expect("proposal should succeed");
     for members in history(&test_cluster.storages[leader as usize - 1]) {
         let count = voters(&members).len();

@@ -16,8 +16,8 @@
 //! promotes the learner once it has caught up. A member that is bound to an earlier directory no
 //! longer has the record of its votes, so it is first demoted and re-admitted.
 //!
-//! The *cluster id* is a hash of the token and the initial members. Members that have all lost their
-//! data could bootstrap it again, so the first leader also commits a random *instance id*.
+//! The *cluster id* is a hash of the token and the initial members. Members that have all lost
+//! their data could bootstrap it again, so the first leader also commits a random *instance id*.
 //!
 //! An *idle* replica takes these steps only once it is initialized, or once a member that lists it
 //! has pinged it ([`Bootstrap::is_invited_by`]).

@@ -22,8 +22,8 @@
 //! repair is complete when the member has regained its role, and the old data is then deleted
 //! (`writer.rs`). Only a disk without room for two copies deletes it earlier.
 //!
-//! A running node scans for corruption once a week. What it finds is repaired in place by the engine
-//! (`engine/src/scrubber.rs`), without a restart.
+//! A running node scans for corruption once a week. What it finds is repaired in place by the
+//! engine (`engine/src/scrubber.rs`), without a restart.
 
 mod attempt;
 mod error;

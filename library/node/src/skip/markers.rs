@@ -1,9 +1,9 @@
 //! Skip markers, which track poison entries (entries that the state machine has failed to apply).
 //!
 //! A marker is an empty file in the `skips` subdirectory of the data directory, such as
-//! `17@3-09c1f4e2.failed`. A marker changes state through an atomic rename, so no lock is needed. If
-//! an operator agrees to skip an entry just as the replica decides to retry it, only one of the two
-//! operations succeeds.
+//! `17@3-09c1f4e2.failed`. A marker changes state through an atomic rename, so no lock is needed.
+//! If an operator agrees to skip an entry just as the replica decides to retry it, only one of the
+//! two operations succeeds.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -23,8 +23,8 @@ pub const TRACE_FILE: &str = "trace-apply";
 pub enum SkipMarker {
     /// The entry is being applied, or was when the process ended. Written only while tracing.
     Applying,
-    /// The last attempt to apply the entry failed. The replica removes this marker before it retries
-    /// the entry.
+    /// The last attempt to apply the entry failed. The replica removes this marker before it
+    /// retries the entry.
     Failed,
     /// An operator has agreed to skip the entry. This replica never applies the entry.
     Agreed,

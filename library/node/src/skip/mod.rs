@@ -77,8 +77,8 @@ impl PoisonEntries {
     /// [`SkipStep::Done`]. `now` is the time on a monotonic clock.
     ///
     /// # Errors
-    /// Fails if the markers or the log cannot be accessed, or if the previous process has aborted at
-    /// a traced entry.
+    /// Fails if the markers or the log cannot be accessed, or if the previous process has aborted
+    /// at a traced entry.
     pub fn poll<M: RawStateMachine>(
         &mut self,
         applier: &mut Applier<M>,
@@ -134,8 +134,8 @@ impl PoisonEntries {
         if marker == Some(SkipMarker::Agreed) {
             let step = wait.request_skip(entry, status, now);
             if let SkipStep::Propose(_) = step {
-                // The operator's tool may not have synced the marker yet. If the marker were lost, this
-                // replica could apply the entry after agreeing to skip it.
+                // The operator's tool may not have synced the marker yet. If the marker were lost,
+                // this replica could apply the entry after agreeing to skip it.
                 markers.sync().map_err(unusable)?;
             }
             return Ok(step);

@@ -442,7 +442,14 @@ impl Inner {
         };
         match &self.phase {
             Phase::Repairing(_, repair) => status.repair = Some(repair.clone()),
-            Phase::Stopped(reason) => status.stopped = Some(reason.clone()),
+            Phase::Stopped(reason) => {
+                // The leader does not send a replica the membership that removes it.
+                if *reason == StopReason::Removed {
+                    let others = status.members.iter().filter(|it| it.id != status.id);
+                    status.members = others.cloned().collect();
+                }
+                status.stopped = Some(reason.clone());
+            }
             Phase::Running if status.leader.is_none() => {
                 for repair in status
                     .repair

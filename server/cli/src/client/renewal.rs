@@ -37,8 +37,8 @@ impl Renewal {
         }
     }
 
-    /// Creates the renewal schedule for a lease that was requested at time `requested_at` and granted with
-    /// a TTL of `ttl` seconds.
+    /// Creates the renewal schedule for a lease that was requested at time `requested_at` and
+    /// granted with a TTL of `ttl` seconds.
     pub fn granted(endpoints: &Endpoints, id: i64, requested_at: Instant, ttl: i64) -> Self {
         let mut renewal = Self::new(endpoints, id);
         renewal.plan(requested_at, ttl);

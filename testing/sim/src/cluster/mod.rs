@@ -158,9 +158,9 @@ impl std::error::Error for Failed {}
 ///
 /// This detects nondeterministic state machines (for example, ones that read a clock or iterate
 /// over a hash map), incomplete snapshots, and bugs in the library. If the state machine has a
-/// [`digest`], the replicas' states are compared after every command. They are always compared with `==`
-/// at the end, so the order of a `HashMap` does not matter. Use [`Simulation`] for a state machine
-/// without `PartialEq`.
+/// [`digest`], the replicas' states are compared after every command. They are always compared with
+/// `==` at the end, so the order of a `HashMap` does not matter. Use [`Simulation`] for a state
+/// machine without `PartialEq`.
 ///
 /// [`digest`]: RawStateMachine::digest
 ///

@@ -171,8 +171,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Makes a new replica join the cluster through the member `contact`. The new replica starts once
-    /// it has been added.
+    /// Makes a new replica join the cluster through the member `contact`. The new replica starts
+    /// once it has been added.
     pub(super) fn join_at(&mut self, contact: u64) {
         let members = self.members();
         if self.data_loss.is_some() || !members.contains(&contact) || members.len() >= 6 {

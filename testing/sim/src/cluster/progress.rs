@@ -18,8 +18,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Returns the progress of a replica that started at `started_at`. Until the replica's first contact
-    /// with the cluster, the core reports `started_at` as the time of last contact.
+    /// Returns the progress of a replica that started at `started_at`. Until the replica's first
+    /// contact with the cluster, the core reports `started_at` as the time of last contact.
     pub(super) fn of(raft: &Raft, started_at: u64) -> Self {
         let contact = raft.last_contact();
         Self {
