@@ -48,7 +48,7 @@ pub struct Session {
 
 impl Session {
     #[doc(hidden)]
-    pub fn new(id: u64) -> Self {
+    pub fn registered(id: u64) -> Self {
         Self {
             id,
             next: 1,

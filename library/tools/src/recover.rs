@@ -172,6 +172,7 @@ pub fn recover_cluster(
 }
 
 /// The disk, clock and randomness for a recovery or a restore. The simulator supplies its own.
+#[doc(hidden)]
 pub struct RecoveryEnv {
     /// The disk that holds the data directory.
     pub disk: Arc<dyn Disk>,
@@ -196,12 +197,13 @@ impl RecoveryEnv {
 /// # Errors
 ///
 /// See [`recover_cluster`].
+#[doc(hidden)]
 pub fn recover_cluster_in(
-    around: RecoveryEnv,
+    env: RecoveryEnv,
     dir: &Path,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    let found = LockedDirectory::read(around, dir)?;
+    let found = LockedDirectory::read(env, dir)?;
     if found.survivor.is_unfinished {
         return found.finish();
     }
@@ -222,7 +224,7 @@ pub fn recover_cluster_in(
 
 /// A locked data directory and its contents.
 struct LockedDirectory {
-    around: RecoveryEnv,
+    env: RecoveryEnv,
     dir: PathBuf,
     log: little_raft_wal::OfflineWal,
     restored: Restored,
@@ -233,8 +235,8 @@ struct LockedDirectory {
 }
 
 impl LockedDirectory {
-    fn read(around: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
-        let (dir, disk) = (dir.to_path_buf(), around.disk.clone());
+    fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
+        let (dir, disk) = (dir.to_path_buf(), env.disk.clone());
         let read = little_raft_wal::OfflineWal::read(disk, &dir, Options::default())?;
         let Some(log) = read else {
             return Err(RecoverError::NoReplica { dir });
@@ -270,7 +272,7 @@ impl LockedDirectory {
             is_unfinished: log.is_unfinished(),
         };
         Ok(Self {
-            around,
+            env,
             dir,
             log,
             restored,
@@ -363,7 +365,7 @@ impl LockedDirectory {
         };
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.
-        let drawn = recovery.cluster_id.unwrap_or(self.around.random);
+        let drawn = recovery.cluster_id.unwrap_or(self.env.random);
         let is_other = drawn != self.survivor.cluster;
         let cluster = if is_other { drawn } else { !drawn };
         let rewrite = Rewrite {
@@ -387,7 +389,7 @@ impl LockedDirectory {
     fn alone(&self, membership: &Membership, recovery: &Recovery) -> Write {
         let term = self.survivor.term + 1;
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
-        let time = newest.max(self.around.wall);
+        let time = newest.max(self.env.wall);
         let command = recovery.first_command.clone();
         let command = command.map(|command| (EntryKind::Command, command));
         let payloads = [(EntryKind::Membership, membership.to_bytes())].into_iter();

@@ -222,6 +222,7 @@ pub fn restore_cluster(
 /// # Errors
 ///
 /// See [`restore_cluster`].
+#[doc(hidden)]
 pub fn restore_cluster_in(
     env: &RecoveryEnv,
     dir: &Path,

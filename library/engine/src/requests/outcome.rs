@@ -44,7 +44,9 @@ impl<R> Waiter<R> {
             (Self::Committed(answer), Ok(Outcome::Response(response))) => {
                 answer.send(Ok(Committed { response, index }));
             }
-            (Self::Session(answer), Ok(Outcome::Session(id))) => answer.send(Ok(Session::new(id))),
+            (Self::Session(answer), Ok(Outcome::Session(id))) => {
+                answer.send(Ok(Session::registered(id)))
+            }
             (_, Ok(_)) => panic!("waiter and outcome kinds do not match"),
         }
     }

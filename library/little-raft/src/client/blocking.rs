@@ -72,7 +72,8 @@ impl BlockingClient {
             if self.session.begin() {
                 let registered = self.retry(&Request::Register, end);
                 let registered = registered.map_err(ClientError::from).and_then(read);
-                self.session.end(registered.clone().ok().map(Session::new));
+                self.session
+                    .end(registered.clone().ok().map(Session::registered));
                 registered.map_err(|error| match error {
                     // The command has not been proposed yet.
                     ClientError::Unknown(text) => ClientError::Unavailable(text),

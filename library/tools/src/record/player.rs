@@ -1,12 +1,22 @@
 //! Replays recorded inputs against the Raft core.
+//!
+//! A replay shows the core's own state and messages, so this module exports their types. Like the
+//! recordings, they may change in any release.
 
 use bytes::{Bytes, BytesMut};
-pub use little_raft_core::message::{Body, VoteKind};
-pub use little_raft_core::{Follower, Format, Input, Message, Now, Outputs, Raft};
-use thiserror::Error;
-
+pub use little_raft_core::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
+    Stamp, VoteKind,
+};
+pub use little_raft_core::{
+    Apply, Change, Config, Fetch, Follower, Input, Leases, Message, Now, Outputs, Proposal, Raft,
+    Rejection,
+};
+use little_raft_core::{Codec, Format};
 pub use little_raft_engine::Frame;
 use little_raft_engine::sum;
+use thiserror::Error;
 
 /// The error returned when a replay produces different outputs than were recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -87,4 +97,16 @@ impl Player {
     pub fn raft(&self) -> Option<&Raft> {
         self.raft.as_deref()
     }
+}
+
+/// Returns the request or reply in a message, which is opaque to transports.
+pub fn body(message: &Message) -> &Body {
+    &message.body
+}
+
+/// Returns a message as it is recorded, which is the same for its sender and its recipient.
+pub fn recorded(message: &Message) -> Bytes {
+    let mut recorded = BytesMut::new();
+    message.encode_as(Format::Record, &mut recorded);
+    recorded.freeze()
 }

@@ -7,7 +7,7 @@ use little_raft::status::RaftEvent;
 use little_raft_dashboard::frame::{Condition, Frame};
 use little_raft_tools::record::PlayError;
 use little_raft_tools::record::playback::{Playback, Record};
-use little_raft_tools::record::player::{Frame as Step, Input, Now, Outputs};
+use little_raft_tools::record::player::{Frame as Step, Input, Now, Outputs, body};
 
 use super::details::Details;
 use super::messages::{self, Messages};
@@ -153,7 +153,7 @@ impl ReplayedCluster {
                 self.votes.sent(raft, message);
             }
             if is_shown && self.messages.sent(self.time, message, is_prepared) {
-                change = change.max(if messages::is_rare(&message.body) {
+                change = change.max(if messages::is_rare(body(message)) {
                     Change::Election
                 } else {
                     Change::Log

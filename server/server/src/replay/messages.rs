@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use bytes::BytesMut;
-use little_raft::cluster::{Codec, ReplicaId};
+use little_raft::cluster::ReplicaId;
 use little_raft_dashboard::frame;
-use little_raft_tools::record::player::{Body, Format, Message, VoteKind};
+use little_raft_tools::record::player::{Body, Message, VoteKind, body, recorded};
 
 use super::replica_view::millis;
 
@@ -38,9 +37,9 @@ struct Sent {
 impl Messages {
     /// Records that a replica sent or prepared a message. Returns whether the message is shown.
     pub fn sent(&mut self, time: u64, message: &Message, is_prepared: bool) -> bool {
-        let (from, to, kind) = (message.from, message.to, kind(&message.body));
+        let (from, to, kind) = (message.from, message.to, kind(body(message)));
         let last = self.last.entry((from, to, kind)).or_default();
-        if !is_rare(&message.body) && time < last.saturating_add(BUSY) {
+        if !is_rare(body(message)) && time < last.saturating_add(BUSY) {
             return false;
         }
         *last = time;
@@ -88,12 +87,8 @@ impl Messages {
 }
 
 fn content(message: &Message) -> u64 {
-    // Hash the message in its recorded format, because the recipient's recording contains less
-    // entry data than the original message.
-    let mut recorded = BytesMut::new();
-    message.encode_as(Format::Record, &mut recorded);
     let mut hasher = DefaultHasher::new();
-    recorded.hash(&mut hasher);
+    recorded(message).hash(&mut hasher);
     hasher.finish()
 }
 

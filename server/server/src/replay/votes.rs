@@ -22,7 +22,7 @@ pub struct Votes {
 impl Votes {
     /// Records a vote that `voter` grants.
     pub fn sent(&mut self, voter: &player::Raft, message: &Message) {
-        if is_vote(&message.body) {
+        if is_vote(player::body(message)) {
             let key = (message.from, message.term);
             self.logs.entry(key).or_insert(voter.last());
         }
@@ -32,7 +32,7 @@ impl Votes {
     pub fn arrived(&mut self, candidate: &player::Raft, message: &Message) {
         let term = message.term;
         let counts = candidate.state() == State::Candidate && candidate.term() == term;
-        if counts && is_vote(&message.body) {
+        if counts && is_vote(player::body(message)) {
             let election = self.elections.entry((message.to, term));
             let (_, voters) = election.or_insert_with(|| (candidate.last(), Vec::new()));
             if !voters.contains(&message.from) {
