@@ -109,6 +109,7 @@ fn scratch_files(cluster: &Archived) -> usize {
 #[test]
 fn deleted_database_can_be_restored_and_exported() {
     let cluster = Archived::new(SQL, 1);
+    drop(cluster.start(&[]));
     // A crash during a replay leaves this directory behind.
     fs::create_dir_all(cluster.path("1/state/replay-0/databases"))
         .expect("directory should be created");

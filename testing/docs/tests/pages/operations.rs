@@ -32,7 +32,7 @@ const DISTINCTIVE_LEN: usize = 18;
 /// The key phrases of library errors that the server cannot trigger.
 const LIBRARY_ONLY: &[&str] = &[
     "is not among the members",
-    "contains data from outside the cluster",
+    "the state machine contains data from outside the cluster",
     "is zero or appears twice",
     "all members are witnesses, so none can become leader",
     "is a witness and cannot have a state machine",
