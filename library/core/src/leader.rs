@@ -226,12 +226,12 @@ impl Leader {
         self.reached_by_quorum(common, 0, |peer| peer.is_in_contact(common).into()) > 0
     }
 
-    /// Returns the estimate for the nearest quorum that is in contact, or `None` if there is no
+    /// Returns the estimate for the nearest quorum that may be reachable, or `None` if there is no
     /// such quorum (check-quorum, thesis §6.2).
     fn estimate_for_quorum(&self, common: &Common) -> Option<u64> {
         // A quorum selects the highest values, so negate the estimates.
         let negated = self.reached_by_quorum(common, u64::MAX, |peer| {
-            if peer.is_in_contact(common) {
+            if peer.may_be_reachable(common) {
                 !peer.estimator.estimate
             } else {
                 0

@@ -288,7 +288,8 @@ pub enum StepDown {
     Transferred(ReplicaId),
     /// The given replica has a higher term, so an election has taken place without this leader.
     HigherTerm(ReplicaId),
-    /// No quorum responded within an election timeout (check-quorum).
+    /// No quorum responded within an election timeout (check-quorum), or within five while a large
+    /// message was in transit.
     NoContact,
     /// The leader's disk lagged behind a quorum of followers for an election timeout.
     SlowDisk,

@@ -268,6 +268,13 @@ impl Progress {
         elapsed < self.timeout(common)
     }
 
+    /// Returns whether the follower is in contact, or a transfer may explain its silence. A large
+    /// message can fill a router's queue, which then drops the heartbeats.
+    pub(crate) fn may_be_reachable(&self, common: &Common) -> bool {
+        let limit = self.last_contact + STALL_TIMEOUTS * self.timeout(common);
+        self.is_in_contact(common) || common.now.monotonic < self.transfer_until.min(limit)
+    }
+
     /// Returns the follower's effective election timeout, in nanoseconds.
     pub(crate) fn timeout(&self, common: &Common) -> u64 {
         self.estimator.timeout(common.config.timing)

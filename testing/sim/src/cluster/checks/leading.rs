@@ -5,16 +5,19 @@ use std::collections::BTreeMap;
 
 use little_raft::cluster::{Membership, Message, ReplicaId};
 use little_raft::status::State;
-use little_raft_core::message::{AppendOutcome, Body};
+use little_raft_core::Entry;
+use little_raft_core::message::{AppendOutcome, Body, InstallSnapshot};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};
-use crate::clock::MILLI;
+use crate::clock::{MILLI, SECOND};
 use crate::report::{Violation, ensure};
 
 /// The time within which a leader without quorum contact must step down. It exceeds the maximum
 /// election timeout plus one heartbeat interval.
 const PATIENCE: u64 = 800 * MILLI;
+/// The lowest supported bandwidth, in bytes per second.
+const BANDWIDTH_MIN: u64 = 16 << 10;
 
 /// The leader's view of a member.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +26,14 @@ struct Peer {
     incarnation: u64,
     received_at: u64,
     matched: u64,
+    /// The time that the largest message to the member would take at the lowest bandwidth.
+    transfer: u64,
+}
+
+impl Peer {
+    fn expect_transfer(&mut self, bytes: usize) {
+        self.transfer = self.transfer.max(bytes as u64 * SECOND / BANDWIDTH_MIN);
+    }
 }
 
 /// The replies that a leader has received in its current term.
@@ -85,6 +96,9 @@ impl Leading {
             // A restarted follower may have lost entries that were not durable.
             (peer.incarnation, peer.matched) = (message.incarnation, 0);
         }
+        if let Body::InstallSnapshotReply(_) = message.body {
+            peer.expect_transfer(InstallSnapshot::DATA_BYTES_MAX);
+        }
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
         {
@@ -115,6 +129,7 @@ impl Leading {
             leadership.peers.clear();
         }
         leadership.know(step.now, step.raft.membership());
+        step.sends.iter().for_each(|it| leadership.sent(it));
         leadership.commits_at_once(step)?;
         leadership.has_contact(step, known)
     }
@@ -133,9 +148,17 @@ impl Leadership {
             incarnation: 0,
             received_at: now,
             matched: 0,
+            transfer: 0,
         };
         let peers = ids.map(|id| self.peer(id).copied().unwrap_or(new(id)));
         self.peers = peers.collect();
+    }
+
+    fn sent(&mut self, message: &Message) {
+        let peer = self.peers.iter_mut().find(|peer| peer.id == message.to);
+        if let (Some(peer), Body::AppendEntries(append)) = (peer, &message.body) {
+            peer.expect_transfer(append.entries.iter().map(Entry::bytes).sum());
+        }
     }
 
     fn peer(&self, id: ReplicaId) -> Option<&Peer> {
@@ -166,13 +189,13 @@ impl Leadership {
     }
 
     /// Checks that a quorum has recently replied to the leader. The limit grows with the effective
-    /// election timeout.
+    /// election timeout, and up to five times with the size of the messages.
     fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
         let increase = step.raft.election_timeout() - step.raft.config().timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
-        let has_answered = |peer: &Peer| peer.received_at + limit >= now;
+        let has_answered = |peer: &Peer| peer.received_at + limit + peer.transfer.min(4 * limit) >= now;
         let is_in_contact = |id| id == step.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {
