@@ -32,7 +32,8 @@ pub(super) struct Call {
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
     /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
-    /// pending proposals, because they would be applied first.
+    /// pending proposals, because they would be applied first. Earlier slowness counts, because the
+    /// estimate of the apply rate recovers only as further entries are applied.
     is_lagging: bool,
 }
 
@@ -67,7 +68,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             term: running.raft().term(),
             version: self.ledger.open().upgrade.version,
             only_in: None,
-            is_lagging: host.is_slow && has_backlog(),
+            is_lagging: (host.is_slow || host.was_slow_in == Some(host.start)) && has_backlog(),
         })
     }
 

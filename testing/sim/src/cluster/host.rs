@@ -47,6 +47,8 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The latest read confirmation round that it has started.
     pub(super) read_round: u64,
     pub(super) is_slow: bool,
+    /// The last incarnation that recovered from being slow.
+    pub(super) was_slow_in: Option<u64>,
     /// Whether messages to it are delayed.
     pub(super) is_far: bool,
     pub(super) stall: Stall,
@@ -120,6 +122,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             wall_offset: 0,
             read_round: 0,
             is_slow: false,
+            was_slow_in: None,
             is_far: false,
             stall: Stall::default(),
             is_gone: false,

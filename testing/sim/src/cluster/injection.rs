@@ -290,7 +290,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn repair(&mut self, id: u64) {
         self.cut.retain(|(from, to)| *from != id && *to != id);
         if let Some(host) = self.hosts.get_mut(&id) {
-            host.is_slow = false;
+            if std::mem::take(&mut host.is_slow) {
+                host.was_slow_in = Some(host.start);
+            }
             host.is_far = false;
             host.disk.set_room(None);
             host.disk.fail_reads(None);
