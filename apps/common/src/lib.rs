@@ -8,6 +8,7 @@ mod disconnect;
 mod disk;
 mod environment;
 mod http;
+mod layout;
 mod list;
 mod log;
 mod metrics;
@@ -19,7 +20,6 @@ mod replay;
 mod restore;
 pub mod shutdown;
 mod skip;
-mod staging;
 mod status;
 mod throttle;
 mod tls;
@@ -31,7 +31,7 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::request::ProposeOptions;
 
-pub use admin::{AdminCommand, Recoverable};
+pub use admin::{AdminCommand, Recoverable, Target};
 pub use archive::{ArchiveHandle, init_logging};
 pub use demo::DemoOptions;
 pub use disk::{DiskFull, DiskSpace, propose};

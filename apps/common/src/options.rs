@@ -10,17 +10,12 @@ use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
 use crate::restore::restore_if_empty;
 use crate::tls::{ClientTlsOptions, PeerTlsOptions};
-
-/// The default for `--members`: a single-replica cluster.
-pub const DEFAULT_MEMBERS: &str = "1=127.0.0.1:7000";
-
-/// The subdirectory of the data directory that the library passes to a durable state machine.
-pub(crate) const STATE_DIR: &str = "state";
 
 /// A running replica, its archive and its metrics.
 pub type Started<M> = (Replica<M>, ArchiveHandle<M>, Arc<Metrics>);
@@ -71,14 +66,6 @@ pub struct ReplicaOptions {
     pub archive: WriteArgs,
 }
 
-pub fn member(text: &str) -> Result<(u64, String), String> {
-    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
-    let id = id
-        .parse()
-        .map_err(|_| format!("invalid replica ID {id:?}"))?;
-    Ok((id, address.to_owned()))
-}
-
 impl ReplicaOptions {
     /// Starts a replica of the cluster `name`, and its archiver. The `start` callback receives the
     /// configured builder. Binaries should call [`exit_with_replica`](crate::exit_with_replica)
@@ -98,7 +85,10 @@ impl ReplicaOptions {
         let archive = self.archive.open()?;
         let metrics = Metrics::new(&self.data_dir);
         let observer = Arc::clone(&metrics);
-        let builder = restore_if_empty(&self.archive, self.builder(name)?)?;
+        let source = archive
+            .as_ref()
+            .filter(|_| self.archive.archive_restore_if_empty);
+        let builder = restore_if_empty(source.map(|(archive, _)| archive), self.builder(name)?)?;
         let replica = start(builder.observer(move |event| observer.on_event(event)))?;
         replica.started().wait()?;
         let archiving = ArchiveHandle::start(archive, &replica)?;

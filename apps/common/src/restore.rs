@@ -1,18 +1,18 @@
 //! Point-in-time recovery: bootstraps a new cluster from an archive, one replica at a time.
 
-use std::env;
 use std::error::Error;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::{env, fs, io};
 
 use little_raft::Builder;
-use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs, WriteArgs};
-use little_raft_archive::{Archive, RecoveryTarget, TimelineId, WorkDir};
+use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
+use little_raft_archive::{Archive, RecoveryTarget, Staging, TimelineId, WorkDir};
 use little_raft_tools::restore::Restoration;
 
-use crate::options::{DEFAULT_MEMBERS, STATE_DIR, member};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
-use crate::staging::{StagingDir, check_unused, private, reject_incomplete};
 
 /// The options of the `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
@@ -58,36 +58,21 @@ impl RestoreOptions {
     /// A replica refuses to start from a partially restored directory.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
-        if let Some(data_dir) = self.data_dir.as_ref().filter(|_| !self.access.dry_run) {
-            let (moment, timeline) = self.restore::<M>(data_dir)?;
-            self.print_next_steps(&moment, timeline);
-            return Ok(());
-        }
-        let scratch = match &self.data_dir {
-            Some(data_dir) => {
-                check_unused(data_dir)?;
-                WorkDir::near(data_dir)
+        let member = self.member::<M>()?;
+        let fill = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
+        let (moment, timeline) = match &self.data_dir {
+            Some(data_dir) => Staging::new(data_dir).restore(self.access.dry_run, fill)?,
+            None => {
+                let scratch = WorkDir::temporary(&env::temp_dir());
+                fill(&scratch.map_err(ReplayError::Directory)?.path().join("data"))?
             }
-            None => WorkDir::temporary(&env::temp_dir()),
         };
-        let scratch = scratch.map_err(ReplayError::Directory)?;
-        println!("{} can be restored", self.restore::<M>(scratch.path())?.0);
+        if self.access.dry_run {
+            println!("{moment} can be restored");
+        } else {
+            self.print_next_steps(&moment, timeline);
+        }
         Ok(())
-    }
-
-    /// Populates a data directory. Returns the restored point in time and the new timeline.
-    fn restore<M: Restorable>(
-        &self,
-        data_dir: &Path,
-    ) -> Result<(String, TimelineId), Box<dyn Error>> {
-        let (member, staging) = (self.member::<M>()?, StagingDir::begin(data_dir)?);
-        let replayed = self.replay::<M>(staging.path())?;
-        let new = M::create(&staging.machine_dir()?)?;
-        let timeline = replayed.past.restore(staging.log_dir(), member, &new)?;
-        let moment = replayed.to_string();
-        drop((replayed, new));
-        staging.finish()?;
-        Ok((moment, timeline))
     }
 
     fn member<M: Restorable>(&self) -> Result<Restoration, String> {
@@ -142,33 +127,40 @@ impl RestoreOptions {
     }
 }
 
-/// Restores an empty cluster at startup if that is enabled. Fails if the data directory contains an
+/// Restores an empty cluster from `archive` at startup. Fails if the data directory contains an
 /// incomplete restore that cannot be resumed.
 pub(crate) fn restore_if_empty<M: Restorable>(
-    args: &WriteArgs,
+    archive: Option<&Archive>,
     mut builder: Builder<M>,
 ) -> Result<Builder<M>, Box<dyn Error>> {
-    if args.archive_restore_if_empty
-        && let Some((archive, _)) = args.open()?
-    {
-        builder = archive.restore_if_empty(builder, restore_newest::<M>)?;
+    if let Some(archive) = archive {
+        builder = archive.restore_if_empty(builder, |archive, member, dir| {
+            let (moment, _) = create(dir, member, |parent| {
+                let newest = RecoveryTarget::Newest;
+                Ok(ReplayedState::new(archive, newest, parent, M::check)?)
+            })?;
+            crate::log!("restored the state of {moment}");
+            Ok(())
+        })?;
     }
-    reject_incomplete(&builder.member_dir())?;
+    Staging::new(&builder.member_dir()).finish()?;
     Ok(builder)
 }
 
-fn restore_newest<M: Restorable>(
-    archive: &Archive,
-    member: Restoration,
+/// Creates the data directory `dir` from the state that `replay` builds in a temporary directory.
+/// Returns the restored point in time and the new timeline.
+fn create<M: Restorable>(
     dir: &Path,
-) -> Result<(), Box<dyn Error>> {
+    member: Restoration,
+    replay: impl FnOnce(&Path) -> Result<ReplayedState<M>, Box<dyn Error>>,
+) -> Result<(String, TimelineId), Box<dyn Error>> {
     // The library must create `dir` itself, so the state machine's files are moved there afterward.
     let (state, scratch) = (dir.with_file_name(STATE_DIR), dir.with_file_name("replay"));
-    private().create(&state)?;
-    private().create(&scratch)?;
-    let replayed = ReplayedState::new(archive, RecoveryTarget::Newest, &scratch, M::check)?;
-    replayed.past.restore(dir, member, &M::create(&state)?)?;
+    for dir in [&state, &scratch] {
+        DirBuilder::new().mode(0o700).create(dir)?;
+    }
+    let replayed = replay(&scratch)?;
+    let timeline = replayed.past.restore(dir, member, &M::create(&state)?)?;
     fs::rename(state, dir.join(STATE_DIR))?;
-    crate::log!("restored the state of {replayed}");
-    Ok(())
+    Ok((replayed.to_string(), timeline))
 }

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use little_raft::error::EntryId;
+use little_raft_tools::preserve_owner;
 use little_raft_tools::skip::skip_entry;
 
 /// The options of the `skip` subcommand.
@@ -24,7 +25,8 @@ impl SkipOptions {
     /// Returns an error if the replica did not stop at this entry, or its data directory cannot be
     /// written.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
-        skip_entry(&self.data_dir, self.entry)?;
+        let skip = || Ok(skip_entry(&self.data_dir, self.entry)?);
+        preserve_owner::<_, Box<dyn Error>>(&self.data_dir, skip)?;
         println!("marked entry {} to be skipped on this replica", self.entry);
         println!(
             "Repeat this on the other replicas that stopped at the entry, then start them. The \

@@ -5,7 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 
-use crate::{Archive, ArchiveError, Key, RecoveryTarget, Settings, TimelineId, time};
+use crate::archive::Archive;
+use crate::error::ArchiveError;
+use crate::names::TimelineId;
+use crate::read::RecoveryTarget;
+use crate::seal::Key;
+use crate::time;
+use crate::write::Settings;
 
 /// The flags for a replica that writes an archive.
 #[derive(Args, Clone, Debug)]
@@ -28,7 +34,7 @@ pub struct WriteArgs {
     #[arg(long, default_value = "14d", value_parser = duration)]
     pub archive_retention: Duration,
     /// Restore the newest archived state if all initial members start with empty data directories.
-    /// If that is not possible, wait instead of starting empty.
+    /// If that is not possible, wait instead of starting empty. Run `archive init` once first.
     #[arg(long, requires = "archive_url")]
     pub archive_restore_if_empty: bool,
 }

@@ -8,22 +8,37 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
 use little_raft::cluster::Codec;
+use little_raft_tools::preserve_owner;
 use little_raft_wal::{Disk, RealDisk};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::empty_start::agreement::Agreement;
 use crate::error::{ArchiveError, MISSING, Result};
 use crate::request::{Attempt, Timeouts};
 use crate::seal::{Key, seal, unseal};
-use crate::write::merge::MergePolicy;
 
 /// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The maximum number of objects per delete request.
 const DELETED_MAX: usize = 1_000;
+
+/// Determines which segments are merged. Times are in nanoseconds, and only tests change them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MergePolicy {
+    /// Segments are merged if they start in the same window of this length, which divides an hour.
+    pub window: u64,
+    /// The minimum time between the end of a merged window and the start of the newest segment.
+    pub delay: u64,
+}
+
+impl MergePolicy {
+    pub const DEFAULT: Self = Self {
+        window: 300_000_000_000,
+        delay: 120_000_000_000,
+    };
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
@@ -35,10 +50,6 @@ pub(crate) struct Bucket {
     pub timeouts: Timeouts,
     /// Whether [`create`](Self::create) only pretends to succeed.
     pub is_dry_run: bool,
-    /// Whether restores must work without creating a timeline.
-    pub is_read_only: bool,
-    /// The only restore that may create a timeline, if the members have agreed on one.
-    pub agreement: Option<Agreement>,
     pub merge_policy: MergePolicy,
     warned_at: Arc<Mutex<Option<Instant>>>,
     store: Arc<dyn ObjectStore>,
@@ -64,8 +75,6 @@ impl Bucket {
             cancel: CancellationToken::new(),
             timeouts: Timeouts::OTHER,
             is_dry_run: false,
-            is_read_only: false,
-            agreement: None,
             merge_policy: MergePolicy::DEFAULT,
             warned_at: Arc::default(),
             store,
@@ -155,9 +164,13 @@ impl Bucket {
         result.map_err(|error| self.failed(&error.to_string()))
     }
 
-    /// Returns whether the store is a directory that does not exist. Such a store appears empty.
-    pub fn is_directory_missing(&self) -> bool {
-        self.directory.as_ref().is_some_and(|path| !path.is_dir())
+    /// Like [`create`](Self::create), for a command that an operator may run as root.
+    pub fn create_as_owner(&self, name: &str, content: &impl Codec) -> Result<bool> {
+        let create = || self.create(name, content);
+        match &self.directory {
+            Some(root) => preserve_owner(root, create),
+            None => create(),
+        }
     }
 
     /// Reads an object, and fails if it is missing.

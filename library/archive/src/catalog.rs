@@ -1,4 +1,4 @@
-//! Lists the objects of a timeline. Objects with unrecognized names are ignored.
+//! Lists and extends the objects of a timeline. Objects with unrecognized names are ignored.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -107,6 +107,24 @@ impl Bucket {
 
     pub fn end_of(&self, timeline: TimelineId, object: impl Into<LogObject>) -> Result<ChainEnd> {
         Ok(self.read::<Segment>(&object.into().path(timeline))?.end)
+    }
+
+    /// Creates a segment, and returns whether it has become part of the chain. `now` returns the
+    /// current time.
+    ///
+    /// Merging frees the names of old segments, so the conditional write alone would let a writer
+    /// that was paused for minutes fork the chain.
+    pub fn append(&self, segment: &Segment, now: impl FnOnce() -> u64) -> Result<bool> {
+        let (timeline, name) = (segment.end.timeline.id, segment.end.name);
+        if !self.create(&name.path(timeline), segment)? {
+            return Ok(false);
+        }
+        // The other half of the delay allows for clock differences between writers.
+        if now().saturating_sub(name.from) < self.merge_policy.delay / 2 {
+            return Ok(true);
+        }
+        let merged = self.merged_of_hour(timeline, &name.hour())?;
+        Ok(merged.iter().all(|object| object.last < name.number))
     }
 
     pub fn names<N: Ord>(&self, dir: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {

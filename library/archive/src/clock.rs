@@ -122,9 +122,11 @@ pub(crate) enum Translation {
     /// The time is before or after the range that was searched.
     Outside,
     Unique(u64),
-    /// The wall clock skipped or repeated the requested time. Contains the cluster times that may
-    /// correspond to it.
-    Ambiguous(Vec<u64>),
+    /// The wall clock showed the requested time at each of these cluster times.
+    Repeated(Vec<u64>),
+    /// The wall clock jumped over the requested time, or close to it. Contains the cluster times
+    /// that may correspond to it.
+    Uncertain(Vec<u64>),
 }
 
 impl WallClock {
@@ -196,7 +198,8 @@ impl WallClock {
         match all[..] {
             [] => Translation::Outside,
             [cluster] if is_certain => Translation::Unique(cluster),
-            _ => Translation::Ambiguous(all),
+            _ if is_certain => Translation::Repeated(all),
+            _ => Translation::Uncertain(all),
         }
     }
 
@@ -299,7 +302,10 @@ mod tests {
         }
 
         fn is_ambiguous(&self, wall: u64) -> bool {
-            matches!(self.find(wall), Translation::Ambiguous(_))
+            matches!(
+                self.find(wall),
+                Translation::Repeated(_) | Translation::Uncertain(_)
+            )
         }
     }
 

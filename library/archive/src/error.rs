@@ -7,8 +7,9 @@ use std::time::SystemTime;
 use little_raft::error::ReadError;
 use little_raft_tools::RecoverError;
 
+use crate::names::TimelineId;
+use crate::summary::Contents;
 use crate::time::Utc;
-use crate::{Contents, TimelineId};
 
 pub(crate) type Result<T, E = ArchiveError> = std::result::Result<T, E>;
 
@@ -53,6 +54,11 @@ pub enum ArchiveError {
     /// The key is missing or wrong, or a key was given for an unencrypted archive.
     #[error("{0}")]
     KeyMismatch(&'static str),
+    /// The archive was [initialized](crate::Archive::initialize) with this cluster token instead.
+    #[error(
+        "the archive belongs to the cluster with the token {0:?}; use that token or another archive"
+    )]
+    TokenMismatch(String),
     /// An object is missing or corrupt.
     #[error("archive object {object} {what}")]
     Corrupt {

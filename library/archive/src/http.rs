@@ -57,6 +57,8 @@ fn build(options: &ClientOptions) -> reqwest::Result<reqwest::Client> {
     let mut builder = reqwest::Client::builder()
         .user_agent(concat!("little-raft/", env!("CARGO_PKG_VERSION")))
         .http1_only()
+        // Some credentials are in headers that `reqwest` would forward to another host.
+        .redirect(reqwest::redirect::Policy::none())
         .https_only(!is_set(ClientConfigKey::AllowHttp))
         .danger_accept_invalid_certs(is_set(ClientConfigKey::AllowInvalidCertificates));
     if let Ok(timeout) = humantime::parse_duration(&option(ClientConfigKey::ConnectTimeout)) {

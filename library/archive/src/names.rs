@@ -13,6 +13,9 @@ use crate::time::calendar;
 
 /// The directory that contains one record per timeline.
 pub(crate) const TIMELINES_DIR: &str = "histories";
+/// The object that identifies an initialized archive.
+pub(crate) const MARKER: &str = "marker";
+const INHERITED: &str = "_inherited";
 const TIME: &str = "%FT%H%M%S%.9fZ";
 
 /// The id of a timeline. A timeline contains everything that one cluster has archived. The id is
@@ -47,12 +50,15 @@ pub(crate) struct SnapshotName {
     pub segment: u64,
     /// The state machine's revision at that time.
     pub revision: u64,
+    /// Whether the snapshot has no parts, and stands for the state that the timeline was restored
+    /// from. That state is replayed from the source timeline.
+    pub is_inherited: bool,
 }
 
 codec_struct! {
     TimelineId { 0 }
     SegmentName { number, from }
-    SnapshotName { time, segment, revision }
+    SnapshotName { time, segment, revision, is_inherited }
 }
 
 impl TimelineId {
@@ -181,15 +187,18 @@ impl From<SegmentName> for LogObject {
 impl SnapshotName {
     pub fn path(self, timeline: TimelineId) -> String {
         let (dir, time) = (timeline.snapshots(), calendar(self.time).format(TIME));
-        format!("{dir}/{time}_{}_{}", self.segment, self.revision)
+        let suffix = if self.is_inherited { INHERITED } else { "" };
+        format!("{dir}/{time}_{}_{}{suffix}", self.segment, self.revision)
     }
 
     pub fn parse(file: &str) -> Option<Self> {
-        let mut fields = file.splitn(3, '_');
+        let inherited = file.strip_suffix(INHERITED);
+        let mut fields = inherited.unwrap_or(file).splitn(3, '_');
         Some(Self {
             time: time(fields.next()?)?,
             segment: fields.next()?.parse().ok()?,
             revision: fields.next()?.parse().ok()?,
+            is_inherited: inherited.is_some(),
         })
     }
 }

@@ -55,3 +55,16 @@ pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>
         130
     })
 }
+
+/// Locks a directory until the result is dropped. Windows cannot open directories.
+#[cfg(feature = "clap")]
+pub(crate) fn lock_dir(dir: &std::path::Path) -> std::io::Result<Option<std::fs::File>> {
+    let file = cfg!(unix).then(|| std::fs::File::open(dir)).transpose()?;
+    match file.as_ref().map(std::fs::File::try_lock) {
+        Some(Err(std::fs::TryLockError::WouldBlock)) => {
+            Err(std::io::Error::other("another process is using it"))
+        }
+        // Without support for locks, the replica will refuse to start with a better message.
+        _ => Ok(file),
+    }
+}

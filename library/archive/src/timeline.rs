@@ -4,14 +4,13 @@
 use std::time::SystemTime;
 
 use little_raft::cluster::ReplicaId;
-use little_raft_core::codec_struct;
+use little_raft_core::{LogId, codec_struct};
 
-use crate::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SnapshotName, TIMELINES_DIR, TimelineId};
 use crate::seal::random;
-use crate::time::{nanos, system_time};
+use crate::time::nanos;
 
 /// The record that creates a timeline. It is immutable, and every segment contains a copy.
 #[derive(Clone, Debug)]
@@ -41,11 +40,15 @@ pub(crate) struct Origin {
     pub members: u64,
     /// The member that was restored first.
     pub first: ReplicaId,
+    /// The position after which the log of the restored cluster starts.
+    pub begin: LogId,
+    /// Whether the restore has fenced its source.
+    pub is_automatic: bool,
 }
 
 codec_struct! {
     Timeline { number, id, cluster, opened, revision, origin }
-    Origin { timeline, snapshot, index, time, members, first }
+    Origin { timeline, snapshot, index, time, members, first, begin, is_automatic }
 }
 
 /// A new timeline for a restored or recovered cluster.
@@ -125,75 +128,5 @@ impl Bucket {
         let ids = ids.filter(|id| recorded.iter().all(|timeline| timeline.id != *id));
         let ends = ids.filter_map(|id| self.end(id).transpose());
         ends.map(|end| Ok(end?.timeline)).collect()
-    }
-
-    /// Creates a timeline whose revisions start `headroom` above both `revision` and the revisions
-    /// of all other timelines.
-    pub fn create_timeline(
-        &self,
-        origin: Option<Origin>,
-        revision: u64,
-        headroom: u64,
-    ) -> Result<Branch> {
-        // If two callers race, only one of them can create the timeline with the next number. The
-        // other caller retries, and then takes the new timeline's revision into account.
-        loop {
-            let (timelines, mut highest) = (self.timelines()?, revision);
-            let mut new = Timeline::after(&timelines)?;
-            if let (Some(origin), Some(agreement)) = (&origin, self.agreement) {
-                agreement.check(self, origin)?;
-                if let Some(created) = timelines.iter().find(|other| other.id == agreement.id) {
-                    return Ok(created.branch());
-                }
-                (new.id, new.cluster) = (agreement.id, agreement.id.0);
-            } else if let Some(origin) = &origin {
-                self.check_first(origin, &timelines)?;
-            }
-            for other in &timelines {
-                let end = self.end(other.id)?;
-                highest = end
-                    .map_or(0, |last| last.revision)
-                    .max(other.revision)
-                    .max(highest);
-            }
-            let timeline = Timeline {
-                revision: highest.saturating_add(headroom),
-                origin: origin.clone(),
-                ..new
-            };
-            if self.create(&timeline.path(), &timeline)? {
-                return Ok(timeline.branch());
-            }
-        }
-    }
-
-    /// Fails if another member has already created a timeline for the same cluster, and that
-    /// cluster has not run yet. With two timelines, the members would form two separate clusters
-    /// that reject each other's connections.
-    fn check_first(&self, origin: &Origin, timelines: &[Timeline]) -> Result<()> {
-        let mut restored = timelines
-            .iter()
-            .filter_map(|timeline| Some((timeline.id, timeline.origin.as_ref()?)));
-        match restored.rfind(|(_, other)| other.members == origin.members) {
-            Some((id, other)) if other.first != origin.first && self.end(id)?.is_none() => {
-                Err(ArchiveError::AlreadyRestored(id, system_time(other.time)))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-impl Archive {
-    /// Creates a timeline for a cluster that is about to be
-    /// [recovered](little_raft_tools::recover::recover_cluster). Its revisions start `headroom`
-    /// above both `revision` and the revisions of all other timelines.
-    ///
-    /// A cluster without revisions does not need to call this, because its
-    /// [`Archiver`](crate::Archiver) creates a timeline automatically.
-    ///
-    /// # Errors
-    /// Returns an error if a request to the store fails or the key is wrong.
-    pub fn create_timeline(&self, revision: u64, headroom: u64) -> Result<Branch> {
-        self.bucket.create_timeline(None, revision, headroom)
     }
 }

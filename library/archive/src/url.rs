@@ -15,7 +15,7 @@ use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, RetryConfig};
 
-use crate::ArchiveError;
+use crate::error::ArchiveError;
 use crate::http::Connector;
 use crate::request::explain;
 

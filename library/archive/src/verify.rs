@@ -2,15 +2,15 @@
 
 use std::collections::HashSet;
 
-use crate::Archive;
+use crate::archive::Archive;
 use crate::bucket::Bucket;
 use crate::catalog::{runs, without_duplicates};
 use crate::chain::Fetcher;
 use crate::error::{ArchiveError, MISSING, Result};
 use crate::names::{LogObject, SegmentName, SnapshotName, TimelineId};
-use crate::read::Contents;
 use crate::segment::{ChainEnd, Segment};
 use crate::snapshot::Manifest;
+use crate::summary::Contents;
 use crate::timeline::Timeline;
 
 /// The part of a timeline that a problem affects.
@@ -147,7 +147,8 @@ impl Bucket {
         let snapshots = self.snapshots(timeline)?;
         self.find_missing_parts(timeline, &snapshots, findings)?;
         if let (Some(first), Some(last)) = (snapshots.first(), snapshots.last()) {
-            let last = newest.number.max(last.segment);
+            // An inherited snapshot is written before its first segment.
+            let last = (newest.number).max(last.segment.saturating_sub(last.is_inherited.into()));
             self.find_missing_segments(timeline, first.segment, last, findings)?;
         }
         // Manifests are deleted first, so those that remain determine what is still needed.

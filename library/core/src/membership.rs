@@ -35,6 +35,7 @@ impl Membership {
             timing: None,
             instance: None,
             token_hash: None,
+            is_fenced: false,
         }
     }
 
@@ -112,6 +113,7 @@ impl Membership {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
             }
+            Change::Fence => self.is_fenced = true,
             Change::Readmit(id, _) => {
                 let member = self.member_mut(*id)?;
                 if member.next_role == Some(Role::Voter) {

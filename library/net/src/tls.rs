@@ -20,7 +20,7 @@ use rustls::{
 };
 
 use crate::stream::Stream;
-use crate::trust::{self, Condition, Trust};
+use crate::trust::{self, Condition, Trust, unsupported_hint};
 
 /// The TLS configuration with which replicas authenticate each other. Anyone who holds a
 /// certificate signed by the same CA can impersonate any member.
@@ -183,7 +183,9 @@ impl Tls {
             .map_err(unusable)?
             .dangerous()
             .with_custom_certificate_verifier(trust.in_servers().map_err(unusable)?);
-        builder.with_client_auth_cert(own, key).map_err(unusable)
+        builder
+            .with_client_auth_cert(own, key)
+            .map_err(unusable_key)
     }
 
     fn server_config(&self) -> io::Result<ServerConfig> {
@@ -192,7 +194,7 @@ impl Tls {
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .with_client_cert_verifier(trust.in_clients().map_err(unusable)?);
-        let mut config = builder.with_single_cert(own, key).map_err(unusable)?;
+        let mut config = builder.with_single_cert(own, key).map_err(unusable_key)?;
         // A caller treats unsolicited data as the end of the connection.
         config.send_tls13_tickets = 0;
         Ok(config)
@@ -265,6 +267,11 @@ fn unusable(error: impl fmt::Display) -> io::Error {
     io::Error::new(TLS_ERROR, text)
 }
 
+fn unusable_key(error: Error) -> io::Error {
+    let hint = unsupported_hint(&error).unwrap_or_default();
+    unusable(format_args!("{error}{hint}"))
+}
+
 /// Converts a TLS error to an I/O error, adding a hint if one applies.
 fn explained(error: Error) -> io::Error {
     let advice = match &error {
@@ -281,6 +288,7 @@ fn explained(error: Error) -> io::Error {
         Error::InvalidMessage(_) => "; enable TLS on all replicas or on none",
         _ => "",
     };
+    let advice = unsupported_hint(&error).unwrap_or(advice);
     io::Error::new(TLS_ERROR, format!("{error}{advice}"))
 }
 

@@ -15,5 +15,7 @@ pub mod restore;
 pub mod skip;
 
 mod error;
+mod owner;
 
 pub use error::RecoverError;
+pub use owner::preserve_owner;

@@ -4,7 +4,7 @@ use std::io::{self, Cursor, Read};
 
 use little_raft_core::{Entry, EntryKind, LogId, SnapshotMeta};
 use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::{ApplierConfig, Replicated, read_with};
+use little_raft_engine::{ApplierConfig, Replicated, Sessions, Versions, read_with};
 
 /// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
 /// and timers behave identically.
@@ -30,6 +30,29 @@ impl<M: RawStateMachine> Replay<M> {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
         })?;
+        Self::at(machine, position, sessions)
+    }
+
+    /// Turns the state into the initial state of a cluster that was
+    /// [restored](crate::restore::Restoration::after) from it, so that the entries of that cluster
+    /// can be applied.
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from the state machine.
+    pub fn into_restored(self) -> io::Result<Self> {
+        let sessions = restored_sessions(self.time(), Some(self.cluster_version()));
+        let position = self.restored_position();
+        Self::at(self.state.machine, position, sessions)
+    }
+
+    /// Returns the position after which the log of a restored cluster starts.
+    pub(crate) fn restored_position(&self) -> LogId {
+        let last = self.position();
+        LogId::new(last.index + 1, last.term + 1)
+    }
+
+    fn at(machine: M, position: LogId, sessions: Sessions) -> io::Result<Self> {
         let at = SnapshotMeta {
             position,
             ..SnapshotMeta::default()
@@ -95,4 +118,13 @@ impl<M: RawStateMachine> Replay<M> {
     pub fn machine(&self) -> &M {
         &self.state.machine
     }
+}
+
+/// Returns the library state of a restored cluster. The sessions belong to clients of the old
+/// cluster, so only the time and the cluster version are kept.
+pub(crate) fn restored_sessions(time: u64, version: Option<u32>) -> Sessions {
+    let mut sessions = Sessions::default();
+    sessions.advance_time(time);
+    sessions.versions = version.map_or_else(Versions::default, Versions::starting_at);
+    sessions
 }

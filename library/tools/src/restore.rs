@@ -16,13 +16,13 @@ use little_raft_engine::error::StorageError;
 use little_raft_engine::identity::{cluster_id, token_hash};
 use little_raft_engine::raw::{LibraryState, RawStateMachine};
 use little_raft_engine::storage::{Identity, Storage, save};
-use little_raft_engine::{FullSnapshot, Sessions, Versions, library_state};
+use little_raft_engine::{FullSnapshot, Sessions, library_state};
 use little_raft_node::{WalStorage, staged};
 use little_raft_wal::{OfflineWal, Options, Rewrite};
 
 use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
-use crate::replay::Replay;
+use crate::replay::{Replay, restored_sessions};
 
 /// The position after which the log of a restored cluster starts.
 const BEGIN: LogId = LogId::new(1, 1);
@@ -36,7 +36,9 @@ pub struct Restoration {
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
-    versions: Versions,
+    version: Option<u32>,
+    /// The time of the restored state, in nanoseconds since the Unix epoch.
+    time: u64,
     /// The position after which the log begins.
     begin: LogId,
 }
@@ -59,7 +61,8 @@ impl Restoration {
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
-            versions: Versions::default(),
+            version: None,
+            time: 0,
             begin: BEGIN,
         }
     }
@@ -94,8 +97,14 @@ impl Restoration {
     /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the cluster version
     /// of the replayed state.
     pub fn cluster_version(mut self, version: u32) -> Self {
-        self.versions = Versions::starting_at(version);
+        self.version = Some(version);
         self
+    }
+
+    /// Continues the log, the time and the cluster version of a replayed state.
+    pub fn after<M: RawStateMachine>(mut self, replay: &Replay<M>) -> Self {
+        (self.begin, self.time) = (replay.restored_position(), replay.time());
+        self.cluster_version(replay.cluster_version())
     }
 
     /// Returns the id of the replica that is being restored.
@@ -119,9 +128,11 @@ impl Restoration {
     /// starts, as if they had been passed to
     /// [`commit`](little_raft::raw::DurableStateMachine::commit).
     pub fn machine_at(&self) -> (LogId, LibraryState) {
-        let mut sessions = Sessions::default();
-        sessions.versions = self.versions.clone();
-        (self.begin, library_state(&self.base(), &sessions))
+        (self.begin, library_state(&self.base(), &self.sessions()))
+    }
+
+    fn sessions(&self) -> Sessions {
+        restored_sessions(self.time, self.version)
     }
 
     fn base(&self) -> SnapshotMeta {
@@ -249,18 +260,9 @@ impl<M: RawStateMachine> Replay<M> {
         restoration: &Restoration,
         new: &M,
     ) -> Result<u64, RecoverError> {
-        let at = self.position();
-        let restoration = &Restoration {
-            begin: LogId::new(at.index + 1, at.term + 1),
-            ..restoration.clone()
-        };
-        // The sessions belong to clients of the old cluster, so only the time and the cluster
-        // version are kept.
-        let mut sessions = Sessions::default();
-        sessions.advance_time(self.time());
-        sessions.versions = Versions::starting_at(self.cluster_version());
+        let restoration = &restoration.clone().after(self);
         let mut snapshot = FullSnapshot {
-            sessions: sessions.to_bytes(),
+            sessions: restoration.sessions().to_bytes(),
             view: self.machine().snapshot().map_err(StorageError::fatal)?,
         };
         let env = &RecoveryEnv::here();

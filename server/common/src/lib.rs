@@ -4,5 +4,6 @@
 pub mod environment;
 pub mod metrics;
 pub mod recover;
+pub mod reserve;
 pub mod timing;
 pub mod tls;

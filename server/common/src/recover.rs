@@ -4,6 +4,8 @@ use std::path::Path;
 
 use little_raft::cluster::Member;
 use little_raft::raw::LogId;
+use little_raft_archive::time::Utc;
+use little_raft_archive::{Archive, ArchiveError};
 use little_raft_tools::recover::Survivor;
 
 /// Describes the log and the membership of the stopped replica in `dir`.
@@ -41,6 +43,44 @@ pub fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
         place(*last),
         members.join("\n              "),
     )
+}
+
+/// Compares the survivor with its cluster's archive, and recommends the newer one. `restore` is the
+/// command that restores an archive.
+///
+/// # Errors
+/// Returns an error if the archive cannot be read.
+pub fn compare_with_archive(
+    survivor: &Survivor,
+    archive: Option<&Archive>,
+    restore: &str,
+) -> Result<String, ArchiveError> {
+    let Some(archive) = archive else {
+        return Ok("  archive:    not compared; if there is one, pass --archive-url, because it may be newer\n".into());
+    };
+    let Some(entry) = archive.last_entry(survivor.cluster)? else {
+        return Ok("  archive:    has no restorable state of this cluster\n".into());
+    };
+    // Archived entries are committed, so they replace the survivor's entries of earlier terms.
+    let order = |position: LogId| (position.term, position.index);
+    let advice = if let Some(successor) = entry.fenced_by {
+        format!(
+            "This cluster was replaced by a restored one, whose writes this replica lacks. To keep \
+             them, do not recover; that cluster's timeline is {successor}."
+        )
+    } else if order(entry.position) > order(survivor.last) {
+        format!(
+            "The archive is newer than this replica. To keep its writes, do not recover; instead, \
+             run `{restore} --from-timeline {}`.",
+            entry.timeline
+        )
+    } else {
+        "This replica has all archived writes, so recovering it is better than a restore.".into()
+    };
+    let (end, time) = (place(entry.position), Utc(entry.time));
+    Ok(format!(
+        "  archive:    ends at {end}, at {time}\n{advice}\n"
+    ))
 }
 
 fn place(position: LogId) -> String {

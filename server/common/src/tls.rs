@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use little_raft_net::trust::pem::{FileError, certificates, key, revoked};
-use little_raft_net::trust::{Condition, Trust};
+use little_raft_net::trust::{Condition, Trust, unsupported_hint};
 use rustls::crypto::CryptoProvider;
 use rustls::server::VerifierBuilderError;
 use rustls::{Error, ServerConfig};
@@ -34,7 +34,7 @@ pub enum LoadError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The certificate is invalid or does not match the key.
-    #[error("cannot use the certificate in {} with its key: {reason}", path.display())]
+    #[error("cannot use the certificate in {} with its key: {reason}{}", path.display(), unsupported_hint(reason).unwrap_or_default())]
     Own {
         /// The file with the certificate.
         path: PathBuf,

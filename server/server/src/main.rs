@@ -16,8 +16,9 @@ use little_raft_server::recover::{self, RecoverArgs, RecoverError};
 use little_raft_server::replay::{self, PlayError, ReplayArgs};
 use little_raft_server::serve::{self, ServeError};
 use little_raft_server::skip::{self, SkipArgs};
-use manual::{CompletionArgs, ManualArgs};
 use mimalloc::MiMalloc;
+
+use manual::{CompletionArgs, ManualArgs};
 
 /// mimalloc returns memory to the OS after a peak and uses less CPU time than the system allocator
 /// (see `benches/README.md`).
@@ -50,7 +51,7 @@ enum Command {
     /// Save, verify and restore backups of the store.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Inspect an archive: list or verify its contents, or read keys at a point in time.
+    /// Initialize an archive, list or verify its contents, or read keys at a point in time.
     #[command(subcommand)]
     Archive(ArchiveCommand),
     Completion(CompletionArgs),
@@ -131,7 +132,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {
-        ["list", "verify", "deletions"]
+        ["init", "list", "verify", "deletions"]
             .into_iter()
             .fold(archive, hide)
     })

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use crate::barrier::ReadBarrier;
 use crate::command::command::Kind;
-use crate::command::{Caller, Command, to_unix_nanos};
+use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
 use crate::status::{
     log_full, members_error_status, no_leader, rejected, stopped, timed_out, too_many_requests,
@@ -167,12 +167,24 @@ impl Node {
     ) -> Result<Vec<LeaseTime>, Status> {
         let (count, started_at) = (ids.len(), Instant::now());
         let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
+        // The holder must notice that the restored cluster is about to expire its lease.
+        if keeps_alive && self.status().is_fenced {
+            return Err(propose_error_status(ProposeError::Fenced));
+        }
         loop {
             let answer = self.replica.query_leader(query.clone()).await;
             let times = LeaseAnswer::decode(answer.map_err(read_error_status)?)
                 .unwrap_or_default()
                 .times;
-            if times.len() == count && !times.iter().any(|time| time.is_ending) {
+            let checkpointed = times.iter().filter_map(|time| time.checkpointed);
+            let leases = Vec::from_iter(checkpointed.map(|lease| Lease {
+                remaining: 0,
+                ..lease
+            }));
+            if keeps_alive && !leases.is_empty() {
+                self.propose(Kind::CheckpointLeases(CheckpointLeases { leases }))
+                    .await?;
+            } else if times.len() == count && !times.iter().any(|time| time.is_pending) {
                 return Ok(times);
             }
             if started_at.elapsed() > LEADER_TIMEOUT {
@@ -411,6 +423,7 @@ pub fn propose_error_status(error: ProposeError) -> Status {
         ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::ApplyPaused => Status::unavailable(format!("etcdserver: {error}")),
+        ProposeError::Fenced => Status::failed_precondition(format!("etcdserver: {error}")),
         ProposeError::TooLarge { .. } => rejected(Rejection::TooLarge),
         ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),

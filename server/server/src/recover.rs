@@ -7,9 +7,10 @@ use std::process::ExitCode;
 use clap::Args;
 use little_raft::raw::{DurableStateMachine, LogId};
 use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{ArchiveError, Branch};
+use little_raft_archive::{ArchiveError, Branch, Staging};
 use little_raft_cli::progress;
-use little_raft_common::recover::{describe_consequences, describe_survivor};
+use little_raft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
+use little_raft_tools::preserve_owner;
 use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
@@ -34,8 +35,8 @@ pub struct RecoverArgs {
     /// The revision bump.
     #[command(flatten)]
     pub bump: Bump,
-    /// URL of the cluster's archive, if any. Revisions are then bumped above those of all archived
-    /// timelines.
+    /// URL of the cluster's archive, if any. It is compared with this member, and revisions are
+    /// bumped above those of all archived timelines.
     #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
     pub archive_url: Option<String>,
     /// The archive's encryption key.
@@ -56,9 +57,9 @@ pub enum RecoverError {
     /// The archive cannot be used.
     #[error("{0}; nothing was changed; to recover without the archive, omit --archive-url")]
     Archive(#[from] ArchiveError),
-    /// The output cannot be written.
-    #[error("cannot write output: {0}")]
-    Print(#[from] io::Error),
+    /// The data directory is unusable, or the output cannot be written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
 impl RecoverError {
@@ -79,14 +80,20 @@ impl RecoverError {
 ///
 /// Returns an error if the cluster cannot be recovered from this member.
 pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
+    preserve_owner(&args.data_dir, || inspect_and_recover(args))
+}
+
+fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     // Validate the URL first, because it is printed below and must not contain a password.
-    if let Some(url) = &args.archive_url {
-        args.key.open(url)?;
-    }
+    let archive = args.archive_url.as_ref().map(|url| args.key.open(url));
+    let archive = archive.transpose()?;
+    Staging::new(&args.data_dir).finish()?;
     let log = log_dir(&args.data_dir);
     let survivor = inspect_cluster(&log)?;
     let mut out = io::stdout().lock();
     out.write_all(describe_survivor(&survivor, &args.data_dir).as_bytes())?;
+    let restore = "little-raft snapshot restore URL";
+    out.write_all(compare_with_archive(&survivor, archive.as_ref(), restore)?.as_bytes())?;
     let replica = survivor.replica;
     if survivor.membership.is_witness(replica) {
         return Err(little_raft_tools::RecoverError::Witness { replica, dir: log }.into());

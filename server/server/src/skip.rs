@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use little_raft::error::EntryId;
+use little_raft_tools::preserve_owner;
 use little_raft_tools::skip::skip_entry;
 
 use crate::data_dir::log_dir;
@@ -28,7 +29,8 @@ pub struct SkipArgs {
 /// modified.
 pub fn run(args: &SkipArgs) -> io::Result<()> {
     let entry = args.entry;
-    skip_entry(log_dir(&args.data_dir), entry).map_err(io::Error::other)?;
+    let skip = || skip_entry(log_dir(&args.data_dir), entry).map_err(io::Error::other);
+    preserve_owner(&args.data_dir, skip)?;
     writeln!(
         io::stdout(),
         "this member agrees to skip entry {entry}\nRepeat this for the other members that stopped \

@@ -7,7 +7,7 @@ use little_raft::cluster::{Member, MemberChange, Role};
 use super::status::{print_table, role};
 use super::target::Target;
 use crate::REQUEST_TIMEOUT;
-use crate::options::member;
+use crate::layout::member;
 
 /// The subcommands of `member`.
 #[derive(clap::Subcommand, Clone, Debug)]

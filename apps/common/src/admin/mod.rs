@@ -14,7 +14,7 @@ use little_raft::cluster::ReplicaId;
 use self::member::MemberCommand;
 use self::recover::RecoverOptions;
 pub use self::recover::Recoverable;
-use self::target::Target;
+pub use self::target::Target;
 use self::timing::TimingCommand;
 
 /// The administrative subcommands.

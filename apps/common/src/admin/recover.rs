@@ -5,11 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use little_raft::raw::LogId;
-use little_raft_common::recover::{describe_consequences, describe_survivor};
+use little_raft_archive::Staging;
+use little_raft_archive::args::KeyArgs;
+use little_raft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
+use little_raft_tools::preserve_owner;
 use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
-use crate::options::STATE_DIR;
-use crate::staging;
+use crate::layout::STATE_DIR;
 
 /// A state machine whose cluster can be recovered from one replica.
 pub trait Recoverable {
@@ -31,14 +33,29 @@ pub struct RecoverOptions {
     /// replicas are lost, and those replicas cannot rejoin
     #[arg(long)]
     accept_data_loss: bool,
+    /// URL of the cluster's archive, if any, to compare it with this replica
+    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
+    archive_url: Option<String>,
+    /// Encryption key of the archive
+    #[command(flatten)]
+    key: KeyArgs,
 }
 
 impl RecoverOptions {
     pub(super) fn run<M: Recoverable>(&self) -> Result<(), Box<dyn Error>> {
+        preserve_owner(&self.data_dir, || self.recover::<M>())
+    }
+
+    fn recover<M: Recoverable>(&self) -> Result<(), Box<dyn Error>> {
         let dir = &self.data_dir;
-        staging::reject_incomplete(dir)?;
+        let archive = self.archive_url.as_ref().map(|url| self.key.open(url));
+        let archive = archive.transpose()?;
+        Staging::new(dir).finish()?;
         let survivor = inspect_cluster(dir)?;
         print!("{}", describe_survivor(&survivor, dir));
+        let comparison = compare_with_archive(&survivor, archive.as_ref(), "restore URL");
+        let hint = |error| format!("{error}; to recover without the archive, omit --archive-url");
+        print!("{}", comparison.map_err(hint)?);
         if !self.accept_data_loss {
             let command = format!("recover --data-dir {}", dir.display());
             print!("{}", describe_consequences(&survivor, &command, ""));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use little_raft::cluster::Witness;
 use little_raft::error::ClientError;
+use little_raft::raw::RawStateMachine;
 use little_raft::status::RemoteStatus;
 use little_raft::{Client, Pending};
 
@@ -25,13 +26,25 @@ pub struct Target {
 }
 
 impl Target {
+    /// Returns a client for an app's own commands.
+    ///
+    /// # Errors
+    /// Returns an error if no endpoint responds.
+    pub fn client<M: RawStateMachine>(&self) -> Result<Client<M>, Box<dyn Error>> {
+        self.connect().map(|_| self.new_client())
+    }
+
+    fn new_client<M: RawStateMachine>(&self) -> Client<M> {
+        match self.tls.transport() {
+            Some(tls) => Client::with_tls(&self.endpoints, tls),
+            None => Client::new(&self.endpoints),
+        }
+    }
+
     /// Returns a client, and the status of the first endpoint that has a leader, or else of any
     /// endpoint that responds. A wrong address or certificate is thus reported without retries.
     pub(super) fn connect(&self) -> Result<(Client<Witness>, RemoteStatus), Box<dyn Error>> {
-        let client = match self.tls.transport() {
-            Some(tls) => Client::with_tls(&self.endpoints, tls),
-            None => Client::new(&self.endpoints),
-        };
+        let client = self.new_client();
         let (mut leaderless, mut errors) = (None, Vec::new());
         for address in &self.endpoints {
             match status(&client, address).wait() {

@@ -5,7 +5,6 @@
 //! to make room for these operations.
 
 mod cluster;
-mod reserve;
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -18,10 +17,10 @@ use little_raft::Replica;
 use little_raft::error::ProposeError;
 use little_raft::raw::RawStateMachine;
 use little_raft::request::ProposeOptions;
+use little_raft_common::reserve::Reserve;
 use thiserror::Error;
 
 use self::cluster::Reports;
-use self::reserve::Reserve;
 use crate::{LogThrottle, StatusChanges};
 
 /// The interval between disk checks.

@@ -1,11 +1,10 @@
 //! A test cluster with an archive.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant, SystemTime};
+use std::{fs, thread};
 
 use tempfile::TempDir;
 
@@ -120,6 +119,8 @@ impl Archived {
         self.moment();
         self.run(&["archive", "verify", "--archive-url=archive"])
             .expect("archive should be intact");
+        self.run(&["archive", "init"])
+            .expect("archive should be initialized");
         drop(replicas);
         for id in 1..=self.size {
             fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");

@@ -203,6 +203,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Runs an administrative subcommand, and panics if it fails.
+    pub fn administer(&self, words: &[&str]) {
+        let endpoint = self.members.rsplit('=').next().unwrap();
+        let mut command = Command::new(self.app.binary);
+        command.args(words).args(["--endpoints", endpoint]);
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
     /// Terminates a process without a graceful shutdown, and restarts it.
     pub fn restart(&mut self, at: usize, flags: &[&str]) {
         let log = self.replicas.remove(at).log();

@@ -5,133 +5,99 @@
 //! all members have done so. A claim names the end of the source timeline, so it becomes invalid as
 //! soon as the cluster archives another segment.
 
+use std::time::{Duration, Instant};
+
 use little_raft::cluster::{Member, ReplicaId};
 use little_raft_tools::restore::Restoration;
 
-use crate::Archive;
-use crate::bucket::Bucket;
-use crate::error::{ArchiveError, Result};
+use super::source::Obstacle;
+use crate::archive::{Archive, RestoreMode};
 use crate::names::TimelineId;
-use crate::read::{Contents, RecoveryTarget};
-use crate::segment::ChainEnd;
-use crate::timeline::Origin;
 
-/// A reason to wait instead of restoring or starting empty.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Obstacle {
-    #[error(transparent)]
-    Archive(#[from] ArchiveError),
-    #[error("the directory {0} does not exist; mount it, or create it to start a new archive")]
-    NoDirectory(String),
-    #[error(
-        "more than one timeline matches; stop the members, and restore them manually with \
-         --from-timeline:\n{}",
-        .0.to_string().trim_end()
-    )]
-    Ambiguous(Contents),
-    #[error("timeline {0} was written recently, so its cluster may still be running")]
-    Active(TimelineId),
-    #[error(
-        "the archived cluster has {0} members, but fewer are configured, and the others may still \
-         have data; configure all members, join the cluster, or restore manually"
-    )]
-    MoreMembers(usize),
-    #[error(
-        "not all members have started with an empty data directory (missing: {})",
-        Vec::from_iter(.0.iter().map(ToString::to_string)).join(", ")
-    )]
-    Unclaimed(Vec<ReplicaId>),
-}
-
-/// The restore that all members have claimed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Agreement {
-    /// The id of the new timeline, which every member derives from the end of the source.
-    pub id: TimelineId,
-    /// The number of the source's last segment.
-    segment: u64,
-}
-
-impl Agreement {
-    /// Checks that `origin` is the agreed state, and that it is still the newest one.
-    pub fn check(self, bucket: &Bucket, origin: &Origin) -> Result<()> {
-        match bucket.end(origin.timeline)? {
-            Some(end) if (end.name.number, end.last.0.index) == (self.segment, origin.index) => {
-                Ok(())
-            }
-            _ => Err(ArchiveError::Interrupted(
-                "the archive has changed during the restore",
-            )),
-        }
-    }
-}
+/// The number of idle intervals without a segment after which a cluster counts as stopped.
+const IDLE_INTERVALS: u32 = 2;
 
 /// One empty member.
 pub(crate) struct Participant<'a> {
     pub restoration: Restoration,
     archive: &'a Archive,
     members: Vec<ReplicaId>,
+    token: &'a str,
     /// The name of the claim that this member has written.
     claim: Option<String>,
+    /// The restore that the last poll has found, and for how long it has been unchanged.
+    silence: Option<(TimelineId, Duration)>,
+    /// The end of the last poll, unless it failed to read the store.
+    polled_at: Option<Instant>,
 }
 
 impl<'a> Participant<'a> {
-    pub fn new(archive: &'a Archive, id: ReplicaId, members: &[Member], token: &str) -> Self {
+    pub fn new(archive: &'a Archive, id: ReplicaId, members: &[Member], token: &'a str) -> Self {
         let addresses = members.iter().map(|member| (member.id, &member.address));
         Self {
             restoration: Restoration::new(id, addresses, "").cluster_token(token),
             archive,
             members: members.iter().map(|member| member.id).collect(),
+            token,
             claim: None,
+            silence: None,
+            polled_at: None,
         }
     }
 
-    /// Returns a handle that restores the agreed state, or `None` if the archive is empty.
-    pub fn poll(&mut self) -> Result<Option<Archive>, Obstacle> {
+    /// Returns a handle that restores the agreed state, or `None` if the archive is empty. `clock`
+    /// returns the monotonic time.
+    pub fn poll(&mut self, clock: impl Fn() -> Instant) -> Result<Option<Archive>, Obstacle> {
+        // A cluster cannot archive while the store is unreachable, so only the time between two
+        // successful polls counts. A request may also hang during an outage, and succeed afterward.
+        let reachable = self
+            .polled_at
+            .take()
+            .map_or(Duration::ZERO, |at| clock() - at);
         // The caller reports each failure and retries, so the requests themselves do not.
-        let bucket = self.archive.bucket.child();
-        let Some(end) = self.source(&bucket)? else {
+        let Some(source) = self.archive.child().source(self.token)? else {
             return Ok(None);
         };
-        let (source, segment) = (end.timeline.id, end.name.number);
-        let id = TimelineId::derive(&[source.0, segment, self.restoration.members_hash()]);
-        let dir = format!("{}/{id}", source.claims());
-        let claimed = bucket.names(&dir, |name| name.parse().ok().map(ReplicaId))?;
-        let own = self.restoration.replica();
+        self.polled_at = Some(clock());
+        let end = source.end;
+        if end.directories.len() > self.members.len() {
+            return Err(Obstacle::MoreMembers(end.directories.len()));
+        }
+        let segment = end
+            .name
+            .number
+            .saturating_sub(end.fenced_by.is_some().into());
+        let id = TimelineId::derive(&[source.id.0, segment, self.restoration.members_hash()]);
+        if end.fenced_by.is_some_and(|other| other != id) {
+            return Err(Obstacle::Taken(source.id));
+        }
+        let earlier = self.silence.filter(|(known, _)| *known == id);
+        let silence = earlier.map_or(Duration::ZERO, |(_, silence)| silence + reachable);
+        self.silence = Some((id, silence));
+        if silence < Duration::from_nanos(end.idle_interval) * IDLE_INTERVALS {
+            return Err(Obstacle::Active(source.id));
+        }
+        self.claim(&format!("{}/{id}", source.id.claims()))?;
+        let mut archive = self.archive.clone().in_timeline(source.id);
+        archive.mode = RestoreMode::Automatic { id, segment };
+        Ok(Some(archive))
+    }
+
+    /// Writes this member's claim to `dir`, and checks that all other members have done so.
+    fn claim(&mut self, dir: &str) -> Result<(), Obstacle> {
+        let (bucket, own) = (self.archive.bucket.child(), self.restoration.replica());
+        let claimed = bucket.names(dir, |name| name.parse().ok().map(ReplicaId))?;
         let claim = self.claim.insert(format!("{dir}/{}", own.0));
         if !claimed.contains(&own) {
             bucket.put(claim, &[])?;
         }
         let mut missing = self.members.clone();
         missing.retain(|member| *member != own && !claimed.contains(member));
-        if !missing.is_empty() {
-            return Err(Obstacle::Unclaimed(missing));
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(Obstacle::Unclaimed(missing))
         }
-        let mut archive = self.archive.clone().in_timeline(source);
-        archive.bucket.agreement = Some(Agreement { id, segment });
-        Ok(Some(archive))
-    }
-
-    /// Returns the end of the timeline to restore, or `None` if the archive is empty.
-    fn source(&self, bucket: &Bucket) -> Result<Option<ChainEnd>, Obstacle> {
-        if bucket.is_directory_missing() {
-            return Err(Obstacle::NoDirectory(bucket.url.to_string()));
-        }
-        if bucket.timelines()?.is_empty() {
-            return Ok(None);
-        }
-        let now = (self.archive.wall)();
-        let source = match self.archive.choose(&RecoveryTarget::<()>::Newest) {
-            Err(ArchiveError::Ambiguous(contents)) => return Err(Obstacle::Ambiguous(contents)),
-            choice => choice?.from,
-        };
-        if source.end.directories.len() > self.members.len() {
-            return Err(Obstacle::MoreMembers(source.end.directories.len()));
-        }
-        if now < source.overdue_at() {
-            return Err(Obstacle::Active(source.id));
-        }
-        Ok(Some(source.end))
     }
 
     /// Deletes this member's claim, because it is about to receive data from a peer.

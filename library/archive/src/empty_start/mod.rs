@@ -1,9 +1,10 @@
 //! Restores a cluster whose members all start with empty data directories.
 //!
-//! `agreement.rs` decides whether a restore is safe, and `staging.rs` makes it crash-safe.
+//! `source.rs` finds the timeline to restore, and `agreement.rs` decides whether that is safe. The
+//! restore then fences the timeline (`../branch.rs`), which stops its cluster if it is still running.
 
 pub(crate) mod agreement;
-mod staging;
+pub(crate) mod source;
 
 use std::error::Error;
 use std::path::Path;
@@ -17,9 +18,10 @@ use little_raft_core::Backoff;
 use little_raft_tools::restore::Restoration;
 
 use self::agreement::Participant;
-use self::staging::Staging;
-use crate::Archive;
+use self::source::Obstacle;
+use crate::archive::{Archive, Enrollment};
 use crate::error::Result;
+use crate::staging::Staging;
 
 /// The interval at which an unchanged reason for waiting is logged again.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -31,8 +33,13 @@ impl Archive {
     /// members](little_raft::config::BootstrapOptions::wait_for_all).
     ///
     /// Nothing is restored if the replica has data or is joining, if a peer still has the cluster's
-    /// data, or if the archive is empty. Otherwise, this method blocks until the restore has
-    /// succeeded, and logs why it is waiting. The process may be killed at any point.
+    /// data, or if an [initialized](Self::initialize) archive is empty and the replica has never had
+    /// data. Otherwise, this method blocks until the restore has succeeded, and logs why it is
+    /// waiting. The process may be killed at any point.
+    ///
+    /// If the archived cluster is still running, it is [fenced](little_raft::Replica::fence) once it
+    /// reaches the store. Start the archiver from the same handle or a clone, so that its status
+    /// reports whether the next restore would succeed.
     ///
     /// `restore` must [replay](Self::replay) the archive that it receives to the
     /// [newest](crate::RecoveryTarget::Newest) state, and [create](crate::PastState::restore) the
@@ -49,12 +56,31 @@ impl Archive {
         let dir = builder.member_dir();
         let staging = Staging::new(&dir);
         staging.resume()?;
-        if let Some(member) = builder.initial_member() {
+        let member = builder.initial_member();
+        let configured = member.as_ref();
+        self.expect_restore(configured.map(|member| (member.members.len(), &member.token[..])));
+        if let Some(member) = member {
             self.restore_member(&member, &staging, restore)?;
         }
         // Otherwise, a majority of empty members could bootstrap an empty cluster if the peer with
         // the data becomes unreachable.
         Ok(builder.bootstrap(|bootstrap| bootstrap.wait_for_all = true))
+    }
+
+    /// Declares the number of initial members and the token with which this replica would start
+    /// if it had no data, or `None` if it would join. The archiver then reports
+    /// [obstacles](crate::Status::restore_obstacle) to an automatic restore.
+    ///
+    /// Only the first call has an effect. [`restore_if_empty`](Self::restore_if_empty) makes it,
+    /// so call it earlier only if the builder depends on whether the replica has data.
+    pub fn expect_restore(&self, configured: Option<(usize, &str)>) {
+        self.enrollment.get_or_init(|| match configured {
+            Some((members, token)) => Enrollment::Initial {
+                members,
+                token: token.to_owned(),
+            },
+            None => Enrollment::Joiner,
+        });
     }
 
     fn restore_member(
@@ -73,7 +99,10 @@ impl Archive {
                 participant.withdraw();
                 return Ok(staging.discard()?);
             }
-            let (reason, delay) = match participant.poll() {
+            let (reason, delay) = match participant.poll(Instant::now) {
+                Ok(None) if member.has_member_file => {
+                    (Obstacle::HadData.to_string(), polls.advance())
+                }
                 Ok(None) => {
                     tracing::info!("the archive is empty, so a new cluster is bootstrapped");
                     return Ok(staging.discard()?);

@@ -2,11 +2,9 @@
 
 use object_store::PutMode;
 
-use crate::Archive;
-use crate::bucket::Bucket;
+use crate::archive::{Archive, RestoreMode};
 use crate::error::{ArchiveError, Result};
-use crate::names::{TIMELINES_DIR, TimelineId};
-use crate::timeline::{Branch, Origin};
+use crate::names::TIMELINES_DIR;
 
 impl Archive {
     /// Allows restores without write access to the archive. Such a restore does not record the new
@@ -16,7 +14,7 @@ impl Archive {
     /// is derived from the restored state, so members that were restored to different states reject
     /// each other's connections.
     pub fn read_only(mut self) -> Self {
-        self.bucket.is_read_only = true;
+        self.mode = RestoreMode::ReadOnly;
         self
     }
 
@@ -35,7 +33,7 @@ impl Archive {
     pub fn check_writable(&self) -> Result<()> {
         let bucket = &self.bucket;
         // A mistyped URL must not create a directory.
-        if bucket.is_read_only || bucket.dirs("")?.is_empty() {
+        if matches!(self.mode, RestoreMode::ReadOnly) || bucket.dirs("")?.is_empty() {
             return Ok(());
         }
         let name = format!("{TIMELINES_DIR}/write-check");
@@ -47,19 +45,5 @@ impl Archive {
             tracing::warn!("cannot delete the empty test object {name} from the archive: {error}");
         }
         Ok(())
-    }
-}
-
-impl Bucket {
-    /// Returns the same branch for all members that are restored to the same state.
-    pub fn derive_branch(&self, origin: &Origin, revision: u64, headroom: u64) -> Result<Branch> {
-        // Ignore the ends of the timelines, because they may advance between two restores.
-        let starts = self
-            .timelines()?
-            .into_iter()
-            .map(|timeline| timeline.revision);
-        let revision = starts.fold(revision, u64::max).saturating_add(headroom);
-        let id = TimelineId::derive(&[origin.timeline.0, origin.index, origin.members, revision]);
-        Ok(Branch { id, revision })
     }
 }

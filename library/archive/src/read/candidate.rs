@@ -2,16 +2,18 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::RecoveryTarget;
+use super::target::RecoveryTarget;
+use crate::bucket::Bucket;
 use crate::clock::{Translation, WallClock};
 use crate::error::{ArchiveError, Result};
-use crate::names::{SnapshotName, TimelineId};
+use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
 use crate::time::{nanos, system_time};
 use crate::timeline::Timeline;
 
 /// The longest wait for the next segment of an idle cluster.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+const HOUR: u64 = 3_600_000_000_000;
 
 /// A timeline that has at least one segment.
 #[derive(Clone)]
@@ -67,16 +69,13 @@ impl Candidate {
         &self,
         wanted: &RecoveryTarget<M>,
         since: Option<SystemTime>,
+        bucket: &Bucket,
     ) -> Result<Choice> {
         let time = match self.translate(wanted) {
             Translation::Outside => None,
             Translation::Unique(time) => Some(time),
-            Translation::Ambiguous(times) => {
-                return Err(ArchiveError::AmbiguousTime {
-                    timeline: self.id,
-                    cluster_times: times.into_iter().map(system_time).collect(),
-                });
-            }
+            Translation::Repeated(times) => Some(self.choose_running(times, bucket)?),
+            Translation::Uncertain(times) => return Err(self.ambiguous_time(times)),
         };
         let mut snapshots = self.snapshots.iter().copied();
         let snapshot = match (*wanted, time) {
@@ -95,13 +94,47 @@ impl Candidate {
         })
     }
 
+    /// Returns the only one of these cluster times at which the cluster was running. Both clocks
+    /// seem to pass through the time in which a cluster is down, and after a start with a clock in
+    /// the future, that time includes the present.
+    fn choose_running(&self, times: Vec<u64>, bucket: &Bucket) -> Result<u64> {
+        let mut running = Vec::new();
+        for time in &times {
+            running.extend(self.was_running(*time, bucket)?.then_some(*time));
+        }
+        match running[..] {
+            [time] => Ok(time),
+            _ => Err(self.ambiguous_time(times)),
+        }
+    }
+
+    /// Returns whether a segment ends soon after `time`. Only the names of merged segments remain,
+    /// so the resolution is one merge window.
+    fn was_running(&self, time: u64, bucket: &Bucket) -> Result<bool> {
+        let delay = bucket.merge_policy.window + 2 * self.end.idle_interval;
+        let soon = time..=time.saturating_add(delay);
+        let mut ends = vec![self.end.until];
+        for from in (time..soon.end().saturating_add(HOUR)).step_by(HOUR as usize) {
+            let objects = bucket.log_of_hour(self.id, &SegmentName { number: 0, from }.hour())?;
+            ends.extend(objects.iter().map(|object| object.first.from));
+        }
+        Ok(ends.iter().any(|end| soon.contains(end)))
+    }
+
+    fn ambiguous_time(&self, times: Vec<u64>) -> ArchiveError {
+        ArchiveError::AmbiguousTime {
+            timeline: self.id,
+            cluster_times: times.into_iter().map(system_time).collect(),
+        }
+    }
+
     /// Returns the newest snapshot, or the newest snapshot before `since` if that is set. Snapshots
     /// before the last gap are never returned.
     fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
         let mut newest = self.snapshots[self.snapshots.len() - 1];
         for earlier in self.snapshots.iter().rev() {
             let is_too_new = since.is_some_and(|time| time < self.clock.at(newest.time));
-            if is_too_new && earlier.segment >= self.end.run {
+            if is_too_new && earlier.segment >= self.end.run && !earlier.is_inherited {
                 newest = *earlier;
             }
         }
@@ -117,6 +150,9 @@ impl Candidate {
     /// restored from the last entry of `other`, and the cluster of `other` has not run since the
     /// restore.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
+        if other.end.fenced_by == Some(self.id) {
+            return true;
+        }
         let origin = self.end.timeline.origin.as_ref();
         origin.is_some_and(|source| {
             source.timeline == other.id && source.index >= other.end.last.0.index
@@ -128,9 +164,11 @@ impl Candidate {
     /// of an idle cluster is considered to have ended only once its next segment is overdue.
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let timeline = &self.end.timeline;
-        timeline.origin.is_some()
-            && system_time(timeline.opened) >= other.ended()
-            && other.overdue_at() <= now
+        let is_fenced_before =
+            other.end.fenced_by.is_some() && other.end.timeline.number < timeline.number;
+        let has_ended_before =
+            system_time(timeline.opened) >= other.ended() && other.overdue_at() <= now;
+        timeline.origin.is_some() && (is_fenced_before || has_ended_before)
     }
 
     /// Returns the time by which a running cluster adds another segment, even if it is idle.

@@ -5,10 +5,9 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use super::RecoveryTarget;
-use super::candidate::WAIT_MAX;
-pub(super) use super::candidate::{Candidate, Choice};
-use crate::Archive;
+use super::candidate::{Candidate, Choice, WAIT_MAX};
+use super::target::RecoveryTarget;
+use crate::archive::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::names::TimelineId;
@@ -39,7 +38,7 @@ impl Archive {
             let now = (self.wall)();
             let all = self.candidates(&timelines, wanted)?;
             match self.matching(&all, wanted, now)[..] {
-                [one] => return one.start(wanted, self.since),
+                [one] => return one.start(wanted, self.since, &self.bucket),
                 [] if all
                     .iter()
                     .any(|candidate| candidate.will_reach(wanted, now)) => {}
@@ -102,16 +101,21 @@ impl Archive {
             .origin
             .as_ref()
             .ok_or(ArchiveError::NotRestored(started_timeline.id))?;
-        let from = self.candidate(origin.timeline)?;
-        let from = from.filter(|candidate| candidate.snapshots.contains(&origin.snapshot));
         let gone = || {
             ArchiveError::TargetNotFound(
                 "the timeline's origin has been deleted by retention".into(),
             )
         };
+        let from = self.candidate(origin.timeline)?;
+        let from = from.ok_or_else(gone)?;
+        // If the snapshot has been thinned out, an earlier one leads to the same state.
+        let snapshot = from
+            .snapshots
+            .iter()
+            .rfind(|name| **name <= origin.snapshot);
         Ok(Choice {
-            from: from.ok_or_else(gone)?,
-            snapshot: origin.snapshot,
+            snapshot: *snapshot.ok_or_else(gone)?,
+            from,
             started_timeline: Some(started_timeline.clone()),
             time: None,
         })
@@ -133,7 +137,7 @@ impl Archive {
         Ok(candidates)
     }
 
-    fn candidate(&self, id: TimelineId) -> Result<Option<Candidate>> {
+    pub(super) fn candidate(&self, id: TimelineId) -> Result<Option<Candidate>> {
         // List the snapshots before reading the end of the timeline. Otherwise, if the cluster is
         // still writing, the list could include a snapshot that is newer than that end.
         let mut snapshots = self.bucket.snapshots(id)?;

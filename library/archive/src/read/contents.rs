@@ -1,54 +1,56 @@
 //! Lists the timelines of an archive, and their restorable time ranges.
 
-use std::fmt;
-use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
-use crate::Archive;
+use little_raft::raw::LogId;
+
+use crate::archive::Archive;
 use crate::catalog::runs;
 use crate::clock::{ClockSample, WallClock};
 use crate::error::{ArchiveError, Result};
 use crate::names::{LogObject, SnapshotName, TimelineId};
-use crate::time::{Utc, system_time};
+use crate::summary::{Contents, Span, TimelineSummary};
+use crate::time::system_time;
 use crate::timeline::Timeline;
 
-/// All timelines of an archive, oldest first. Its `Display` output is a human-readable listing.
-#[derive(Clone, Debug)]
-pub struct Contents(pub Vec<TimelineSummary>);
-
-/// A summary of one timeline.
-#[derive(Clone, Debug)]
+/// The last restorable entry of a cluster.
+#[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct TimelineSummary {
-    /// The id of the timeline.
-    pub id: TimelineId,
-    /// The id of the cluster that writes the timeline.
-    pub cluster: u64,
-    /// The timeline and point in time from which this timeline was restored, if any.
-    pub origin: Option<(TimelineId, SystemTime)>,
-    /// The restorable time ranges, oldest first. Consecutive ranges are separated by a gap.
-    pub spans: Vec<Span>,
-    /// Whether the last range is also followed by a gap.
-    pub ends_with_gap: bool,
-    /// The leader's wall-clock times before and after each clock jump.
-    pub clock_jumps: Vec<(SystemTime, SystemTime)>,
-    /// The number of snapshots.
-    pub snapshots: usize,
-    /// The total size of the timeline's objects, in bytes.
-    pub bytes: u64,
-}
-
-/// A time range in which any point can be restored.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Span {
-    /// The first and last restorable times, according to the leader's wall clock.
-    pub time_range: RangeInclusive<SystemTime>,
-    /// The revisions at these times. They are 0 for a state machine without revisions.
-    pub revisions: RangeInclusive<u64>,
+pub struct ArchivedEntry {
+    /// The timeline that contains the entry.
+    pub timeline: TimelineId,
+    /// The position of the entry in the cluster's log.
+    pub position: LogId,
+    /// The time up to which the timeline is complete, according to the leader's wall clock.
+    pub time: SystemTime,
+    /// The timeline of the automatically restored cluster that has replaced this one, if any.
+    pub fenced_by: Option<TimelineId>,
 }
 
 impl Archive {
+    /// Returns the last entry of a cluster that can be restored, or `None` if its timelines do not
+    /// end with a restorable state. Compare it with a survivor's log before a quorum-loss recovery.
+    ///
+    /// # Errors
+    /// Returns an error if a request to the store fails or the key is wrong.
+    pub fn last_entry(&self, cluster: u64) -> Result<Option<ArchivedEntry>> {
+        let mut entries = Vec::new();
+        for timeline in self.bucket.timelines()? {
+            if timeline.cluster == cluster
+                && let Some(found) = self.candidate(timeline.id)?
+                && (found.snapshots.last()).is_some_and(|name| name.segment >= found.end.run)
+            {
+                entries.push(ArchivedEntry {
+                    timeline: timeline.id,
+                    position: found.end.last.0,
+                    time: found.ended(),
+                    fenced_by: found.end.fenced_by,
+                });
+            }
+        }
+        Ok(entries.into_iter().max_by_key(|entry| entry.time))
+    }
+
     /// Lists the timelines in the archive. The listing is based on object names, so use
     /// [`verify`](Self::verify) to check that the objects are intact.
     ///
@@ -132,66 +134,5 @@ impl Archive {
             revisions: first.revision..=end.revision,
         });
         Ok(span.map(|span| (span, is_cut)))
-    }
-}
-
-impl fmt::Display for Contents {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|overview| overview.fmt(f))
-    }
-}
-
-impl fmt::Display for TimelineSummary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            id,
-            cluster,
-            snapshots,
-            ..
-        } = self;
-        let (size, s) = (
-            self.bytes as f64 / 1e6,
-            if *snapshots == 1 { "" } else { "s" },
-        );
-        writeln!(
-            f,
-            "timeline {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
-        )?;
-        if let Some((timeline, time)) = self.origin {
-            writeln!(f, "  restored from timeline {timeline} at {}", Utc(time))?;
-        }
-        if self.spans.is_empty() {
-            writeln!(
-                f,
-                "  nothing to restore: no snapshot has been archived yet, or all have expired"
-            )?;
-        }
-        for (
-            at,
-            Span {
-                time_range,
-                revisions,
-            },
-        ) in self.spans.iter().enumerate()
-        {
-            write!(
-                f,
-                "  from {} to {}",
-                Utc(Utc::after(*time_range.start()).0.min(*time_range.end())),
-                Utc(*time_range.end())
-            )?;
-            match (revisions.start(), revisions.end()) {
-                (_, 0) => writeln!(f)?,
-                (first, last) => writeln!(f, ", revisions {first} to {last}")?,
-            }
-            if self.ends_with_gap || at + 1 < self.spans.len() {
-                writeln!(f, "  GAP: the following period was not archived")?;
-            }
-        }
-        for &(from, to) in &self.clock_jumps {
-            let (from, to) = (Utc(from), Utc(to));
-            writeln!(f, "  the leader's clock jumped from {from} to {to}")?;
-        }
-        Ok(())
     }
 }

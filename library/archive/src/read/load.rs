@@ -6,19 +6,20 @@ use std::io;
 use little_raft::raw::RawStateMachine;
 use little_raft_tools::replay::Replay;
 
-use super::choose::Candidate;
-use crate::bucket::Bucket;
+use super::candidate::Candidate;
+use super::target::RecoveryTarget;
+use crate::archive::Archive;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::{Manifest, Parts};
 
-impl Bucket {
+impl Archive {
     /// Loads the newest intact snapshot that is not newer than `newest`, calling `new` to create a
     /// state machine for each attempt. Also returns the first segment to replay, and the snapshot
     /// that was used.
     pub(super) fn load_intact<M: RawStateMachine>(
         &self,
-        mut new: impl FnMut() -> io::Result<M>,
+        new: &mut dyn FnMut() -> io::Result<M>,
         from: &Candidate,
         newest: SnapshotName,
     ) -> Result<(Replay<M>, SegmentName, SnapshotName)> {
@@ -28,26 +29,34 @@ impl Bucket {
             if let Some(error) = &corruption {
                 tracing::warn!("falling back to an older snapshot: {error}");
             }
-            match self.load(new()?, from.id, *snapshot) {
+            match self.load(new, from.id, *snapshot) {
                 Ok((replay, first)) => return Ok((replay, first, *snapshot)),
                 Err(error) if is_corruption(&error) => corruption = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        Err(corruption.unwrap_or_else(|| ArchiveError::Empty(self.url.to_string())))
+        Err(corruption.unwrap_or_else(|| ArchiveError::Empty(self.bucket.url.to_string())))
     }
 
     fn load<M: RawStateMachine>(
         &self,
-        machine: M,
+        new: &mut dyn FnMut() -> io::Result<M>,
         timeline: TimelineId,
         snapshot: SnapshotName,
     ) -> Result<(Replay<M>, SegmentName)> {
         let object = snapshot.path(timeline);
-        let manifest: Manifest = self.read(&object)?;
-        let stream =
-            Parts::new(self.clone(), timeline, manifest.started_at).download(manifest.parts);
-        let replay = Replay::begin(machine, manifest.position, stream).map_err(|error| {
+        let manifest: Manifest = self.bucket.read(&object)?;
+        if snapshot.is_inherited {
+            let source = self.replay_with(new, RecoveryTarget::BeginOf(timeline))?;
+            let replay = source
+                .replay
+                .into_restored()
+                .map_err(ArchiveError::Replay)?;
+            return Ok((replay, manifest.first));
+        }
+        let parts = Parts::new(self.bucket.clone(), timeline, manifest.started_at);
+        let stream = parts.download(manifest.parts);
+        let replay = Replay::begin(new()?, manifest.position, stream).map_err(|error| {
             // Return download errors unchanged.
             let download = error.downcast();
             download.unwrap_or_else(|source| ArchiveError::Snapshot { object, source })

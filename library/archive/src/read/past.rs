@@ -8,7 +8,7 @@ use little_raft_tools::RecoverError;
 use little_raft_tools::replay::Replay;
 use little_raft_tools::restore::Restoration;
 
-use crate::bucket::Bucket;
+use crate::archive::{Archive, RestoreMode};
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SnapshotName, TimelineId};
@@ -26,7 +26,16 @@ pub struct PastState<M> {
     pub(super) clock: WallClock,
     /// The timeline that starts at this point, if the recovery target was the start of a timeline.
     pub(super) started_timeline: Option<Timeline>,
-    pub(super) bucket: Bucket,
+    pub(super) archive: Archive,
+}
+
+impl Archive {
+    /// Restricts replays to the timeline of `past`, and to snapshots older than the snapshot from
+    /// which `past` was replayed. Use this if the state turns out to be corrupt after a replay.
+    pub fn before_snapshot_of<M>(mut self, past: &PastState<M>) -> Self {
+        self.before = Some(past.snapshot);
+        self.in_timeline(past.timeline)
+    }
 }
 
 impl<M: RawStateMachine> PastState<M> {
@@ -65,15 +74,14 @@ impl<M: RawStateMachine> PastState<M> {
         if !member.is_member() {
             return Err(RecoverError::NotAMember { replica, dir }.into());
         }
-        let Branch { id, .. } = self.branch(&member, 0, 0)?;
-        self.replay
-            .restore_cluster(dir, &member.cluster_id(id.0), new)?;
+        let (member, Branch { id, .. }) = self.branch(member, 0, 0)?;
+        self.replay.restore_cluster(dir, &member, new)?;
         Ok(id)
     }
 
     /// Creates or finds the timeline of the new cluster, without creating a data directory. This is
     /// the first half of [`restore`](Self::restore), for applications that create the directory
-    /// themselves.
+    /// themselves. They must use the returned restoration, which continues this state's log.
     ///
     /// `revision` is the state machine's current revision. The new timeline's revisions start
     /// `headroom` above all revisions in the archive.
@@ -85,34 +93,29 @@ impl<M: RawStateMachine> PastState<M> {
     /// - Another member has already created a timeline for this cluster, and this state is not its
     ///   starting point.
     /// - This state is the starting point of a timeline for different members.
-    pub fn branch(&self, member: &Restoration, revision: u64, headroom: u64) -> Result<Branch> {
-        let members = member.members_hash();
-        match &self.started_timeline {
-            Some(started_timeline)
-                if started_timeline
-                    .origin
-                    .as_ref()
-                    .is_some_and(|origin| origin.members == members) =>
-            {
-                Ok(started_timeline.branch())
-            }
-            Some(started_timeline) => Err(ArchiveError::MembersMismatch(started_timeline.id)),
-            None => {
-                let origin = Origin {
-                    timeline: self.timeline,
-                    snapshot: self.snapshot,
-                    index: self.replay.position().index,
-                    time: nanos(self.time),
-                    members,
-                    first: member.replica(),
-                };
-                if self.bucket.is_read_only {
-                    self.bucket.derive_branch(&origin, revision, headroom)
-                } else {
-                    self.bucket
-                        .create_timeline(Some(origin), revision, headroom)
-                }
-            }
-        }
+    pub fn branch(
+        &self,
+        member: Restoration,
+        revision: u64,
+        headroom: u64,
+    ) -> Result<(Restoration, Branch)> {
+        let member = member.after(&self.replay);
+        let origin = Origin {
+            timeline: self.timeline,
+            snapshot: self.snapshot,
+            index: self.replay.position().index,
+            time: nanos(self.time),
+            members: member.members_hash(),
+            first: member.replica(),
+            begin: member.machine_at().0,
+            is_automatic: matches!(self.archive.mode, RestoreMode::Automatic { .. }),
+        };
+        let has_members = |other: &Origin| other.members == origin.members;
+        let branch = match &self.started_timeline {
+            Some(started) if started.origin.as_ref().is_some_and(has_members) => started.branch(),
+            Some(started) => return Err(ArchiveError::MembersMismatch(started.id)),
+            None => self.archive.branch(origin, revision, headroom)?,
+        };
+        Ok((member.cluster_id(branch.id.0), branch))
     }
 }

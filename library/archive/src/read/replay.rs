@@ -7,9 +7,10 @@ use little_raft::raw::RawStateMachine;
 use little_raft::storage::Entry;
 use little_raft_tools::replay::Replay;
 
-use super::choose::{Candidate, Choice};
-use super::{PastState, RecoveryTarget};
-use crate::Archive;
+use super::candidate::{Candidate, Choice};
+use super::past::PastState;
+use super::target::RecoveryTarget;
+use crate::archive::Archive;
 use crate::chain::Chain;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, TimelineId};
@@ -48,6 +49,15 @@ impl Archive {
         mut new: impl FnMut() -> io::Result<M>,
         wanted: RecoveryTarget<M>,
     ) -> Result<PastState<M>> {
+        self.replay_with(&mut new, wanted)
+    }
+
+    /// This is not generic over `new`, because an inherited snapshot makes it recursive.
+    pub(super) fn replay_with<M: RawStateMachine>(
+        &self,
+        new: &mut dyn FnMut() -> io::Result<M>,
+        wanted: RecoveryTarget<M>,
+    ) -> Result<PastState<M>> {
         let Choice {
             from,
             snapshot,
@@ -64,8 +74,7 @@ impl Archive {
             _ => Goal::ChainEnd,
         };
         let mut pass = |goal: &Goal<M>| -> Result<_> {
-            let (mut replay, first, snapshot) =
-                self.bucket.load_intact(&mut new, &from, snapshot)?;
+            let (mut replay, first, snapshot) = self.load_intact(new, &from, snapshot)?;
             let segments = Chain::new(&self.bucket, from.id, first);
             let until = follow(&mut replay, segments, goal, &from)?;
             Ok((replay, snapshot, until))
@@ -99,7 +108,7 @@ impl Archive {
             snapshot,
             clock: from.clock,
             started_timeline,
-            bucket: self.bucket.clone(),
+            archive: self.clone(),
         })
     }
 }

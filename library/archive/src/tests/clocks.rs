@@ -71,3 +71,27 @@ fn clock_is_sampled_between_segments() {
         await_jumps(&archive, jumps);
     }
 }
+
+#[test]
+fn downtime_before_a_start_in_the_future_is_not_a_candidate() {
+    use super::simulated::*;
+    use crate::clock::ClockSample;
+
+    let mut log = Simulated::new(10 * SECOND);
+    log.run(MINUTE);
+    // The cluster restarts with a clock that is a year ahead, and then with the correct clock.
+    let (stopped, year) = (log.end.until, 365 * DAY);
+    log.skip(year);
+    let cluster = log.end.until + SECOND;
+    log.end.clock = ClockSample {
+        cluster,
+        wall: cluster - year,
+    };
+    for sample in [ClockSample::in_sync(log.end.until), log.end.clock] {
+        log.archive.bucket.put(&sample.path(log.id), &[]).unwrap();
+    }
+    log.run(MINUTE);
+    let time = stopped + 31 * SECOND;
+    let past = (log.archive).replay(|| Ok(Digest(0)), RecoveryTarget::At(system_time(time)));
+    assert_eq!(past.unwrap().machine().0, log.state_at(time + year));
+}

@@ -7,10 +7,10 @@ use little_raft_tools::restore::Restoration;
 use super::simulated::*;
 use super::store::Fault;
 use super::*;
+use crate::bucket::MergePolicy;
 use crate::chain::Chain;
 use crate::segment::Segment;
 use crate::snapshot::Manifest;
-use crate::write::merge::MergePolicy;
 
 fn simulate(segment_interval: u64, duration: u64) -> Simulated {
     let mut simulated = Simulated::new(segment_interval);
@@ -128,10 +128,8 @@ fn merging_preserves_gaps_and_lost_segments() {
 }
 
 #[test]
-fn old_snapshots_are_thinned_except_after_gaps_and_at_origins() {
-    let mut log = simulate(HOUR, 5 * HOUR);
-    Simulated::branch(&log.archive, &Restoration::new(1, [(1, "")], "")).unwrap();
-    log.run(5 * HOUR);
+fn old_snapshots_are_thinned_except_after_gaps() {
+    let mut log = simulate(HOUR, 10 * HOUR);
     log.gap();
     log.run(62 * HOUR);
     log.merge().unwrap();
@@ -144,7 +142,7 @@ fn old_snapshots_are_thinned_except_after_gaps_and_at_origins() {
             break;
         }
     }
-    assert_eq!(log.snapshot_hours()[..6], [0, 4, 11, 24, 48, 49]);
+    assert_eq!(log.snapshot_hours()[..5], [0, 11, 24, 48, 49]);
     log.archive.verify().unwrap();
     for hour in [3, 9, 23, 47, 72] {
         log.assert_restores(START + hour * HOUR + 30 * MINUTE);
@@ -240,4 +238,24 @@ fn snapshots_of_an_unchanged_state_are_skipped() {
     });
     let pause = snapshots()[complete + 1].time - snapshots()[complete].time;
     assert!(Duration::from_nanos(pause) >= 24 * snapshot_interval);
+}
+
+#[test]
+fn thinning_does_not_break_a_restore_in_progress() {
+    let mut log = Simulated::new(HOUR / 2);
+    log.run(3 * DAY);
+    let (time, member) = (START + 6 * HOUR, Restoration::new(1, [(1, "")], ""));
+    let target = RecoveryTarget::At(system_time(time));
+    let first = log.archive.replay(|| Ok(Digest(0)), target).unwrap();
+    let thin = || {
+        log.prune(14 * DAY).unwrap();
+        Ok(Digest(0))
+    };
+    let concurrent = log.archive.replay(thin, target).unwrap();
+    assert!(!log.snapshot_hours().contains(&6));
+    let (_, branch) = first.branch(member, 0, 0).unwrap();
+    let second = log.archive.replay(thin, RecoveryTarget::BeginOf(branch.id));
+    for past in [concurrent, second.unwrap()] {
+        assert_eq!(past.machine().0, log.state_at(time));
+    }
 }

@@ -3,13 +3,15 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use little_raft::cluster::{self, ReplicaId};
 
 use super::simulated::*;
 use super::store::Fault;
 use super::*;
-use crate::empty_start::agreement::{Obstacle, Participant};
+use crate::empty_start::agreement::Participant;
+use crate::empty_start::source::Obstacle;
 
 fn participants<const N: usize>(archive: &Archive) -> [Participant<'_>; N] {
     let members = Vec::from_iter((1..=N as u64).map(|id| cluster::Member::voter(id, "")));
@@ -19,12 +21,25 @@ fn participants<const N: usize>(archive: &Archive) -> [Participant<'_>; N] {
 /// Returns the timeline of a three-member cluster that stopped long ago.
 fn stopped() -> Simulated {
     let mut log = Simulated::new(MINUTE);
+    log.archive.initialize("").unwrap();
     log.run(MINUTE);
     log
 }
 
+/// A clock that advances by an hour whenever it is read.
+fn later() -> Instant {
+    static HOURS: AtomicU32 = AtomicU32::new(0);
+    Instant::now() + Duration::from_secs(3_600) * HOURS.fetch_add(1, Ordering::Relaxed)
+}
+
+/// Polls twice, so that the archive has been unchanged for long enough.
+fn wait(participant: &mut Participant<'_>) -> Result<Option<Archive>, Obstacle> {
+    drop(participant.poll(later));
+    participant.poll(later)
+}
+
 fn unclaimed(participant: &mut Participant<'_>) -> Vec<ReplicaId> {
-    match participant.poll() {
+    match wait(participant) {
         Err(Obstacle::Unclaimed(members)) => members,
         other => panic!("member should wait for claims: {other:?}"),
     }
@@ -38,7 +53,7 @@ fn members_restore_into_one_timeline_once_all_are_empty() {
     assert_eq!(unclaimed(&mut all[1]), [ReplicaId(3)]);
     // The last member repeats its restore, as it would after a crash.
     let ids = [2, 0, 1, 2].map(|at| {
-        let archive = all[at].poll().unwrap().unwrap();
+        let archive = wait(&mut all[at]).unwrap().unwrap();
         Simulated::branch(&archive, &all[at].restoration).unwrap()
     });
     assert_eq!(ids, [ids[0]; 4]);
@@ -52,7 +67,7 @@ fn new_segment_invalidates_claims_and_running_restores() {
     let [mut one, mut two, mut three] = participants(&archive);
     unclaimed(&mut one);
     unclaimed(&mut two);
-    let agreed = three.poll().unwrap().unwrap();
+    let agreed = wait(&mut three).unwrap().unwrap();
     log.run(MINUTE);
     assert!(Simulated::branch(&agreed, &three.restoration).is_err());
     assert_eq!(unclaimed(&mut three).len(), 2);
@@ -62,31 +77,79 @@ fn new_segment_invalidates_claims_and_running_restores() {
 
 #[test]
 fn member_waits_while_other_members_may_have_data() {
-    let mut log = stopped();
+    let log = stopped();
     let [mut sole] = participants(&log.archive);
-    assert!(matches!(sole.poll(), Err(Obstacle::MoreMembers(3))));
-    log.archive.wall = || system_time(START + MINUTE + 19 * SECOND);
+    assert!(matches!(sole.poll(later), Err(Obstacle::MoreMembers(3))));
+}
+
+#[test]
+fn outage_of_the_store_does_not_count_as_silence() {
+    let (log, start) = (stopped(), Instant::now());
     let [mut one, _, _] = participants(&log.archive);
-    assert!(matches!(one.poll(), Err(Obstacle::Active(_))));
+    let mut poll = |seconds| one.poll(|| start + Duration::from_secs(seconds));
+    for seconds in [0, 9] {
+        assert!(matches!(poll(seconds), Err(Obstacle::Active(_))));
+    }
+    log.store.fail(Fault::Offline);
+    assert!(matches!(poll(14), Err(Obstacle::Archive(_))));
+    log.store.fail(Fault::None);
+    for seconds in [50, 60] {
+        assert!(matches!(poll(seconds), Err(Obstacle::Active(_))));
+    }
+    assert!(matches!(poll(61), Err(Obstacle::Unclaimed(_))));
+}
+
+#[test]
+fn other_token_neither_restores_nor_fences() {
+    let (archive, _) = archived_list();
+    let (before, members) = (objects_with(&archive, ""), [cluster::Member::voter(1, "")]);
+    let mut other = Participant::new(&archive, ReplicaId(1), &members, "other");
+    assert!(matches!(
+        wait(&mut other),
+        Err(Obstacle::Archive(ArchiveError::TokenMismatch(_)))
+    ));
+    assert!(archive.initialize("other").is_err());
+    assert_eq!(objects_with(&archive, ""), before);
+}
+
+#[test]
+fn fenced_timeline_is_not_restored_for_other_members() {
+    let (archive, _) = archived_list();
+    drop(restore(
+        &archive,
+        &tempfile::tempdir().unwrap().path().join("data"),
+        || (),
+    ));
+    let members = [cluster::Member::voter(1, "elsewhere")];
+    let mut other = Participant::new(&archive, ReplicaId(1), &members, "");
+    assert!(matches!(wait(&mut other), Err(Obstacle::Taken(_))));
 }
 
 #[test]
 fn unreachable_or_ambiguous_archive_is_not_treated_as_empty() {
     let (store, archive) = archive();
     let [mut sole] = participants(&archive);
-    assert!(matches!(sole.poll(), Ok(None)));
+    assert!(matches!(sole.poll(later), Err(Obstacle::NoMarker)));
+    store.fail(Fault::CorruptWrites);
+    archive.bucket.put("marker", &[]).unwrap();
+    assert!(matches!(sole.poll(later), Err(Obstacle::Archive(_))));
+    store.fail(Fault::None);
+    archive.bucket.delete(["marker".into()]).unwrap();
+    archive.initialize("").unwrap();
+    assert!(matches!(sole.poll(later), Ok(None)));
     for fault in [Fault::Offline, Fault::WrongCredentials, Fault::NoBucket] {
         store.fail(fault);
-        assert!(matches!(sole.poll(), Err(Obstacle::Archive(_))));
+        assert!(sole.poll(later).is_err());
     }
     store.fail(Fault::None);
     Member::alone(&archive).stop();
     Member::alone(&archive).stop();
-    assert!(matches!(sole.poll(), Err(Obstacle::Ambiguous(_))));
+    assert!(matches!(sole.poll(later), Err(Obstacle::Ambiguous(_))));
 }
 
 fn archived_list() -> (Archive, List) {
     let (_, archive) = archive();
+    archive.initialize("").unwrap();
     let member = Member::alone(&archive);
     member.archive("kept");
     let list = member.list();
@@ -94,7 +157,7 @@ fn archived_list() -> (Archive, List) {
     (archive, list)
 }
 
-fn restore(archive: &Archive, dir: &Path, before_commit: fn()) -> Builder<List> {
+pub fn restore(archive: &Archive, dir: &Path, before_commit: fn()) -> Builder<List> {
     let restored = archive.restore_if_empty(alone().data_dir(dir), |archive, member, target| {
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest)?;
         past.restore(target, member, &List::default())?;

@@ -168,3 +168,18 @@ fn panic_of_the_client_is_reported_as_a_store_failure() {
         "{result:?}"
     );
 }
+
+#[test]
+fn redirects_are_not_followed() {
+    let bucket = bucket(serve(|number, connection| match number {
+        0 => write!(
+            connection.get_mut(),
+            "HTTP/1.1 307 -\r\nLocation: /elsewhere\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+        ),
+        _ => send_object(connection),
+    }));
+    assert!(matches!(
+        bucket.get("name"),
+        Err(ArchiveError::Store { .. })
+    ));
+}

@@ -7,6 +7,7 @@ mod compaction;
 mod directory;
 mod empty_start;
 mod failures;
+mod generations;
 mod http;
 mod point_in_time;
 mod restores;

@@ -89,8 +89,9 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
         past.expect("replay")
-            .branch(&member, 1, 100)
+            .branch(member, 1, 100)
             .expect("branch")
+            .1
     };
     let first = branch(1, early);
     old.archive("the source cluster is still running");
@@ -111,7 +112,7 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
     let branch = |archive: &Archive, id: u64| {
         archive.check_writable()?;
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest)?;
-        past.branch(&Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
+        past.branch(Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
     };
     let (dry, before) = (archive.clone().dry_run(), objects(&archive));
     branch(&dry, 1).expect("dry run");

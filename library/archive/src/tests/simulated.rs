@@ -33,7 +33,7 @@ pub fn hash(value: impl Hash) -> u64 {
 }
 
 /// A state machine whose state is a hash of all commands, in order.
-struct Digest(u64);
+pub struct Digest(pub u64);
 
 impl RawStateMachine for Digest {
     type Kind = InMemory;
@@ -86,6 +86,8 @@ impl Simulated {
             idle_interval: 10 * SECOND,
             clock: ClockSample::in_sync(START),
             timeline,
+            fenced_by: None,
+            token_hash: None,
         };
         let (id, states) = (end.timeline.id, vec![(START, 0)]);
         let simulated = Self {
@@ -111,6 +113,13 @@ impl Simulated {
             let entries = (0..WRITES_PER_SEGMENT).map(|_| self.write()).collect();
             self.append(entries);
         }
+    }
+
+    /// Writes one empty segment that covers `duration`, as after a downtime.
+    pub fn skip(&mut self, duration: u64) {
+        self.end.name = self.end.next();
+        self.end.until += duration;
+        self.append(Vec::new());
     }
 
     /// Loses the writes of one segment, records a gap, and resumes with a snapshot.
@@ -177,11 +186,12 @@ impl Simulated {
             time,
             segment: first.number,
             revision: 0,
+            is_inherited: false,
         };
         bucket.create(&name.path(self.id), &manifest).unwrap();
     }
 
-    fn state_at(&self, time: u64) -> u64 {
+    pub fn state_at(&self, time: u64) -> u64 {
         self.states[self.states.partition_point(|(at, _)| *at <= time) - 1].1
     }
 
@@ -205,7 +215,7 @@ impl Simulated {
     /// Restores the newest state for one member, and returns the id of the new timeline.
     pub fn branch(archive: &Archive, member: &Restoration) -> Result<TimelineId> {
         let past = archive.replay(|| Ok(Digest(0)), RecoveryTarget::Newest)?;
-        Ok(past.branch(member, 0, 0)?.id)
+        Ok(past.branch(member.clone(), 0, 0)?.1.id)
     }
 
     /// Returns the sorted names of the objects that contain `pattern`.

@@ -32,13 +32,17 @@ pub enum Fault {
     NotFound,
     /// Writes succeed, but store garbage.
     CorruptWrites,
+    /// Writing a part of a snapshot fails.
+    PartsRejected,
+    DeletionsRejected,
 }
 
 #[derive(Debug, Default)]
 pub struct FaultyStore {
-    objects: InMemory,
+    objects: Arc<InMemory>,
     fault: Mutex<Fault>,
     writes: AtomicU64,
+    requests: AtomicU64,
     /// The number of operations until a simulated crash.
     budget: Arc<Mutex<Option<u64>>>,
     /// The times of the writes that [`Fault::Full`] rejected.
@@ -48,6 +52,14 @@ pub struct FaultyStore {
 impl FaultyStore {
     pub fn fail(&self, fault: Fault) {
         *self.fault.lock().expect("lock should not be poisoned") = fault;
+    }
+
+    /// Returns another route to the same objects, which has its own faults.
+    pub fn route(&self) -> Arc<Self> {
+        Arc::new(Self {
+            objects: self.objects.clone(),
+            ..Self::default()
+        })
     }
 
     /// Runs `work` as if its process were killed after this many operations: no later operation
@@ -63,7 +75,12 @@ impl FaultyStore {
         *self.fault.lock().expect("lock should not be poisoned")
     }
 
+    pub fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
+    }
+
     fn check(&self) -> Result<()> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
         spend(&self.budget)?;
         let path = String::new();
         Err(match self.fault() {
@@ -124,6 +141,9 @@ impl ObjectStore for FaultyStore {
                 return Err(generic(io::ErrorKind::TimedOut));
             }
         }
+        if self.fault() == Fault::PartsRejected && path.as_ref().contains("/parts/") {
+            return Err(generic(io::ErrorKind::FileTooLarge));
+        }
         if self.fault() == Fault::Full {
             self.rejected
                 .lock()
@@ -169,6 +189,11 @@ impl ObjectStore for FaultyStore {
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
+        if matches!(self.fault(), Fault::DeletionsRejected | Fault::Offline) {
+            return paths
+                .map(|_| Err(generic(io::ErrorKind::PermissionDenied)))
+                .boxed();
+        }
         let budget = self.budget.clone();
         let paths = paths.map(move |path| spend(&budget).and(path));
         self.objects.delete_stream(paths.boxed())

@@ -2,7 +2,7 @@
 
 use super::simulated::*;
 use super::*;
-use crate::write::merge::MergePolicy;
+use crate::bucket::MergePolicy;
 
 /// Returns a timeline with a gap, merged and original segments, and two snapshots.
 fn timeline() -> Simulated {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use little_raft::raw::RawStateMachine;
 
-use super::Job;
+use super::job::Job;
 use super::writer::Writer;
 use crate::error::Result;
 

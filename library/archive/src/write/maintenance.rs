@@ -1,12 +1,16 @@
-//! The writer's periodic background work: merging segments, and checking for missing objects.
+//! The writer's periodic background work: merging segments, checking for missing objects, and
+//! checking that an automatic restore would succeed.
 
 use little_raft::raw::RawStateMachine;
 
-use super::Job;
+use super::job::Job;
 use super::merge::merge;
+use super::status::{Progress, Work};
 use super::task::Task;
-use crate::bucket::Bucket;
+use crate::archive::{Archive, Enrollment};
+use crate::empty_start::source::Obstacle;
 use crate::error::{ArchiveError, Result};
+use crate::names::SnapshotName;
 use crate::segment::ChainEnd;
 use crate::time::duration_nanos;
 use crate::verify::Findings;
@@ -14,10 +18,12 @@ use crate::verify::Findings;
 /// The interval between two rounds, as a multiple of `max_lag`. It is at most one merge window.
 const INTERVAL: u32 = 300;
 
+/// The number of the interval in which a round started, and whether the timeline was restorable.
+type Round = (u64, bool);
+
 #[derive(Default)]
 pub(super) struct Maintenance {
-    /// The number of the interval in which the latest round started, and the round's task.
-    round: Option<(u64, Task<Option<Findings>>)>,
+    latest: Option<(Round, Task<Option<Findings>>)>,
 }
 
 impl Maintenance {
@@ -26,11 +32,16 @@ impl Maintenance {
         &mut self,
         job: &Job<M>,
         end: &ChainEnd,
+        snapshot: Option<SnapshotName>,
     ) -> Result<Option<Findings>> {
         let policy = job.bucket.merge_policy;
         let interval = duration_nanos(job.lag_multiple(INTERVAL)).clamp(1, policy.window);
-        let current = end.name.from.saturating_sub(policy.delay) / interval;
-        if let Some((started, task)) = &mut self.round {
+        let is_restorable = snapshot.is_some() && !end.is_gap();
+        let current = (
+            end.name.from.saturating_sub(policy.delay) / interval,
+            is_restorable,
+        );
+        if let Some((started, task)) = &mut self.latest {
             if !task.is_finished() {
                 return Ok(None);
             }
@@ -39,28 +50,51 @@ impl Maintenance {
                 return Ok(findings);
             }
         }
-        let end = end.clone();
+        let (end, mut archive, progress) = (end.clone(), job.archive.clone(), job.progress.clone());
         let task = Task::start("archive-merge", &job.bucket, move |bucket| {
-            run(&bucket, &end)
+            archive.bucket = bucket;
+            let findings = run(&archive, &end, &progress);
+            if is_restorable {
+                check_restore(&archive, &end, &progress);
+            }
+            findings
         })?;
-        self.round = Some((current, task));
+        self.latest = Some((current, task));
         Ok(None)
     }
 }
 
-fn run(bucket: &Bucket, end: &ChainEnd) -> Option<Findings> {
+fn run(archive: &Archive, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
     let (timeline, mut findings) = (end.timeline.id, Findings::default());
-    let warn = |failure, error| {
-        if !matches!(error, ArchiveError::Interrupted(_)) {
-            tracing::warn!("{failure}, retrying later: {error}");
+    match merge(&archive.bucket, timeline, end.name, &mut findings) {
+        Ok(()) => progress.finished(Work::Merging, None),
+        Err(ArchiveError::Interrupted(_)) => {}
+        Err(error) => {
+            tracing::warn!("cannot compact the archive, retrying later: {error}");
+            progress.finished(Work::Merging, Some(&error));
         }
-    };
-    if let Err(error) = merge(bucket, timeline, end.name, &mut findings) {
-        warn("cannot compact the archive", error);
     }
-    let checked = bucket.find_missing(timeline, end.name, &mut findings);
-    checked
-        .map_err(|error| warn("cannot check the archive", error))
-        .ok()?;
-    Some(findings)
+    match archive
+        .bucket
+        .find_missing(timeline, end.name, &mut findings)
+    {
+        Ok(()) => return Some(findings),
+        Err(ArchiveError::Interrupted(_)) => {}
+        Err(error) => tracing::warn!("cannot check the archive, retrying later: {error}"),
+    }
+    None
+}
+
+/// Checks that an empty start would restore this timeline.
+fn check_restore(archive: &Archive, end: &ChainEnd, progress: &Progress) {
+    let Some(Enrollment::Initial { token, .. }) = archive.enrollment.get() else {
+        return;
+    };
+    progress.checked_restore(match archive.source(token) {
+        Ok(Some(source)) if source.id == end.timeline.id => None,
+        Ok(_) => Some("the archive's newest timeline belongs to another cluster".into()),
+        // An outage is reported as a lag.
+        Err(Obstacle::Archive(ArchiveError::Store { .. } | ArchiveError::Interrupted(_))) => return,
+        Err(obstacle) => Some(obstacle.to_string()),
+    });
 }

@@ -6,7 +6,7 @@
 
 use little_raft::storage::Entry;
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, MergePolicy};
 use crate::chain::Fetcher;
 use crate::error::Result;
 use crate::names::{LogObject, SegmentName, TimelineId};
@@ -15,22 +15,6 @@ use crate::verify::Findings;
 
 /// The size of the entries at which a merged segment is complete.
 const MERGED_BYTES: usize = 16 << 20;
-
-/// Determines which segments are merged. Times are in nanoseconds, and only tests change them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MergePolicy {
-    /// Segments are merged if they start in the same window of this length, which divides an hour.
-    pub window: u64,
-    /// The minimum time between the end of a merged window and the start of the newest segment.
-    pub delay: u64,
-}
-
-impl MergePolicy {
-    pub const DEFAULT: Self = Self {
-        window: 300_000_000_000,
-        delay: 120_000_000_000,
-    };
-}
 
 /// Merges the segments that are old enough, given the `newest` one. Corrupt objects are left in
 /// place and added to `findings`.
@@ -139,25 +123,5 @@ impl Merger<'_> {
     fn read(&mut self, object: LogObject) -> Result<Option<Segment>> {
         let segment = self.bucket.read(&object.path(self.timeline));
         self.findings.segment(object, segment)
-    }
-}
-
-impl Bucket {
-    /// Creates a segment, and returns whether it has become part of the chain. `now` returns the
-    /// current time.
-    ///
-    /// Merging frees the names of old segments, so the conditional write alone would let a writer
-    /// that was paused for minutes fork the chain.
-    pub fn append(&self, segment: &Segment, now: impl FnOnce() -> u64) -> Result<bool> {
-        let (timeline, name) = (segment.end.timeline.id, segment.end.name);
-        if !self.create(&name.path(timeline), segment)? {
-            return Ok(false);
-        }
-        // The other half of the delay allows for clock differences between writers.
-        if now().saturating_sub(name.from) < self.merge_policy.delay / 2 {
-            return Ok(true);
-        }
-        let merged = self.merged_of_hour(timeline, &name.hour())?;
-        Ok(merged.iter().all(|object| object.last < name.number))
     }
 }

@@ -2,6 +2,7 @@
 //! never wait for the archive.
 
 mod drain;
+mod job;
 mod maintenance;
 pub(crate) mod merge;
 mod monitor;
@@ -16,21 +17,22 @@ mod writer;
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
-use little_raft::status::State;
 use little_raft_core::Backoff;
 use tokio_util::sync::CancellationToken;
 
+pub use self::job::Settings;
+use self::job::{Job, POLL_INTERVAL, leads};
 use self::monitor::Monitor;
 use self::status::Progress;
 pub use self::status::Status;
 use self::task::Task;
 use self::writer::Writer;
-use crate::Archive;
-use crate::bucket::Bucket;
+use crate::archive::{Archive, Enrollment};
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
@@ -40,35 +42,9 @@ use crate::time::cluster_time;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping archiver waits for the store, in addition to [`FLUSH_TIMEOUT`].
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// The interval for polling leadership and the progress of a flush.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum interval between two clock readings. The interval must be short: if it were ten
 /// seconds, the gradual correction of cluster time would be mistaken for a clock jump.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The settings of an archiver. Use the same values on all replicas.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    /// The maximum time by which the archive may lag behind the cluster. Defaults to 1 s. A busy
-    /// cluster writes two objects to the store per `max_lag` interval.
-    pub max_lag: Duration,
-    /// The interval between snapshots, which bounds the number of entries that a restore replays.
-    /// Defaults to 1 hour. An idle cluster takes only every 24th snapshot, and snapshots from
-    /// before yesterday are thinned out to one per day.
-    pub snapshot_interval: Duration,
-    /// How far back point-in-time recovery is possible. Defaults to 14 days.
-    pub retention: Duration,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            max_lag: Duration::from_secs(1),
-            snapshot_interval: Duration::from_secs(3_600),
-            retention: Duration::from_secs(14 * 86_400),
-        }
-    }
-}
 
 /// A background task that writes the archive whenever its replica is the leader. Each replica of a
 /// cluster needs its own archiver. Dropping the archiver stops it.
@@ -76,20 +52,9 @@ pub struct Archiver<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     task: Task<()>,
-    wall: fn() -> SystemTime,
+    archive: Archive,
     stopping: CancellationToken,
     pub(crate) drain_timeout: Duration,
-}
-
-/// The state of the archiver's background thread.
-struct Job<M: RawStateMachine> {
-    bucket: Bucket,
-    replica: Replica<M>,
-    settings: Settings,
-    revision: fn(&M) -> u64,
-    wall: fn() -> SystemTime,
-    progress: Arc<Progress>,
-    stopping: CancellationToken,
 }
 
 impl Archive {
@@ -127,30 +92,29 @@ impl Archive {
         revision: fn(&M) -> u64,
     ) -> Result<Archiver<M>> {
         let (replica, progress) = (replica.clone(), Progress::new(settings.max_lag));
-        let (stopping, wall) = (CancellationToken::new(), self.wall);
-        let shared = (replica.clone(), progress.clone(), stopping.clone());
+        let stopping = CancellationToken::new();
+        let mut job = Job {
+            bucket: self.bucket.clone(),
+            archive: self.clone(),
+            replica: replica.clone(),
+            settings,
+            revision,
+            wall: self.wall,
+            progress: progress.clone(),
+            stopping: stopping.clone(),
+        };
         let task = Task::start("archive", &self.bucket, move |bucket| {
-            let (replica, progress, stopping) = shared;
-            let warnings = progress.clone().warn();
-            bucket
-                .runtime
-                .spawn(bucket.cancel.clone().run_until_cancelled_owned(warnings));
-            Job {
-                bucket,
-                replica,
-                settings,
-                revision,
-                wall,
-                progress,
-                stopping,
-            }
-            .run();
+            let warnings = join(job.progress.clone().warn(), job.warn_of_obstacles());
+            let warnings = bucket.cancel.clone().run_until_cancelled_owned(warnings);
+            bucket.runtime.spawn(warnings);
+            job.bucket = bucket;
+            job.run();
         })?;
         Ok(Archiver {
             replica,
             progress,
             task,
-            wall,
+            archive: self.clone(),
             stopping,
             drain_timeout: DRAIN_TIMEOUT,
         })
@@ -161,9 +125,11 @@ impl<M: RawStateMachine> Archiver<M> {
     /// Returns the status of the archive, as observed by this replica.
     pub fn status(&self) -> Status {
         let ClockSample { cluster, wall } =
-            ClockSample::read(|| cluster_time(&self.replica), self.wall);
+            ClockSample::read(|| cluster_time(&self.replica), self.archive.wall);
         Status {
             clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
+            is_fenced: self.replica.status().is_fenced,
+            restore_obstacle: restore_obstacle(&self.archive, &self.replica, &self.progress),
             ..self.progress.status()
         }
     }
@@ -226,6 +192,26 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
+    /// Logs a warning whenever there is a new reason why an automatic restore would fail.
+    fn warn_of_obstacles(&self) -> impl Future<Output = ()> + use<M> {
+        let (archive, replica) = (self.archive.clone(), self.replica.clone());
+        let progress = self.progress.clone();
+        async move {
+            let mut logged = None;
+            loop {
+                tokio::time::sleep(CLOCK_INTERVAL).await;
+                let obstacle = restore_obstacle(&archive, &replica, &progress);
+                let first_line = obstacle
+                    .as_ref()
+                    .map(|text| text.lines().take(1).collect::<String>());
+                if let Some(reason) = obstacle.filter(|_| first_line != logged) {
+                    tracing::warn!("the cluster could not be restored automatically: {reason}");
+                }
+                logged = first_line;
+            }
+        }
+    }
+
     /// Monitors the archive until this replica becomes the leader.
     fn follow(&self) {
         self.progress.follows();
@@ -241,12 +227,13 @@ impl<M: RawStateMachine> Job<M> {
     /// Writes the archive for as long as this replica is the leader, retrying after errors.
     fn lead(&self) {
         let mut writer = None;
-        // With the default `max_lag` or a larger one, the backoff ranges from 0.5 s to 30 s.
+        // With the default `max_lag` or a larger one, the backoff ranges from 0.5 s to 5 s. It
+        // must stay well below the idle interval, or a waiting replica would restore after an outage.
         let unit = self
             .settings
             .max_lag
             .clamp(Duration::from_millis(10), Duration::from_secs(1));
-        let mut backoff = Backoff::new(unit / 2, unit * 30);
+        let mut backoff = Backoff::new(unit / 2, unit * 5);
         while self.is_writing() {
             self.progress.leads(cluster_time(&self.replica));
             let wanted = self.progress.wanted();
@@ -302,49 +289,23 @@ impl<M: RawStateMachine> Job<M> {
             writer.record_clock()?;
         }
     }
-
-    /// Sleeps until `duration` has elapsed, `is_over` returns `true`, or this replica stops writing
-    /// the archive.
-    fn sleep(&self, duration: Duration, is_over: impl Fn() -> bool) {
-        let started_at = Instant::now();
-        while started_at.elapsed() < duration && self.is_writing() && !is_over() {
-            thread::park_timeout(
-                duration
-                    .saturating_sub(started_at.elapsed())
-                    .min(POLL_INTERVAL),
-            );
-        }
-    }
-
-    /// Waits for a read barrier. The wait is canceled when the archiver stops, because there may be
-    /// no quorum.
-    fn barrier(&self) -> Result<()> {
-        let barrier = self.replica.read(|_| ());
-        let passed =
-            (self.bucket).wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
-        Ok(passed.ok_or(ArchiveError::Interrupted("the archiver is stopping"))??)
-    }
-
-    fn is_running(&self) -> bool {
-        !self.stopping.is_cancelled() && !self.bucket.cancel.is_cancelled()
-    }
-
-    fn is_writing(&self) -> bool {
-        self.is_running() && leads(&self.replica)
-    }
-
-    fn lag_multiple(&self, count: u32) -> Duration {
-        self.settings.max_lag.saturating_mul(count)
-    }
-
-    /// Returns the interval between segments. It is half of `max_lag`, which leaves the other half
-    /// for uploading the segment.
-    fn interval(&self) -> Duration {
-        (self.settings.max_lag / 2).max(Duration::from_millis(5))
-    }
 }
 
-fn leads<M: RawStateMachine>(replica: &Replica<M>) -> bool {
-    let status = replica.status();
-    status.state == State::Leader && status.stopped.is_none()
+/// Returns the reason why the cluster would not be restored if all members started empty.
+fn restore_obstacle<M: RawStateMachine>(
+    archive: &Archive,
+    replica: &Replica<M>,
+    progress: &Progress,
+) -> Option<String> {
+    let current = replica.status().members.len();
+    match archive.enrollment.get()? {
+        Enrollment::Joiner => Some(
+            "this member is configured to join a cluster; configure it as an initial member".into(),
+        ),
+        Enrollment::Initial { members, .. } if current > 0 && current != *members => Some(format!(
+            "the cluster has {current} members, but {members} initial members are configured; \
+             update the list on all members"
+        )),
+        Enrollment::Initial { .. } => progress.status().restore_obstacle,
+    }
 }

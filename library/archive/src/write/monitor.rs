@@ -12,7 +12,7 @@ use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Backoff;
 
-use super::Job;
+use super::job::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};
 use super::task::Task;
 use crate::bucket::Bucket;
@@ -102,6 +102,9 @@ impl<M: RawStateMachine> Monitor<M> {
     /// Checks that the archive contains the entry at `index`, and returns the reason if it does
     /// not.
     fn check(&mut self, index: u64) -> Result<(), String> {
+        if self.replica.status().is_fenced {
+            return Ok(());
+        }
         let unreadable =
             |error| format!("this member would be unable to write the archive as leader: {error}");
         let advanced = self.advance(index);

@@ -8,7 +8,7 @@ use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
 use crate::timeline::Timeline;
 
-/// Prunes all timelines, and thins out the snapshots of `own`. `newest` is the newest snapshot of
+/// Prunes all timelines. `newest` is the newest snapshot of
 /// `own`, and `retention` is in nanoseconds.
 pub(crate) fn prune(
     bucket: &Bucket,
@@ -25,46 +25,93 @@ pub(crate) fn prune(
     let now = newest
         .time
         .min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
-    let pruned = prune_own(bucket, own.id, now, retention);
-    pruned.and(thin(bucket, own.id, now))?;
-    prune_others(bucket, own, newest, now)
+    let timelines = bucket.timelines()?;
+    let needed = needed_snapshot(bucket, &timelines, own.id)?;
+    prune_one(bucket, own.id, now, retention, needed)?;
+    prune_others(bucket, &timelines, own, newest, now)
 }
 
-fn prune_others(bucket: &Bucket, own: &Timeline, newest: SnapshotName, now: u64) -> Result<()> {
-    for other in bucket
-        .timelines()?
-        .iter()
-        .filter(|timeline| timeline.id != own.id)
-    {
+/// Deletes the timelines that have expired, and prunes the remaining ancestors of `own`.
+fn prune_others(
+    bucket: &Bucket,
+    timelines: &[Timeline],
+    own: &Timeline,
+    newest: SnapshotName,
+    now: u64,
+) -> Result<()> {
+    // The oldest timeline that has been visited, among `own` and its ancestors.
+    let mut successor = own;
+    for other in timelines.iter().rev().filter(|other| other.id != own.id) {
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
-        // Delete `other` only if `own` was also created more than a retention period ago.
-        // Otherwise, an empty cluster that was started by mistake could delete the only backup of a
-        // cluster that stopped long ago.
-        if end.until.max(own.opened) < now.saturating_sub(end.retention) {
+        // The time in which no cluster ran does not count. Otherwise, a cluster that was restored or
+        // started empty by mistake could delete the only backup of one that stopped long ago.
+        let now = now.saturating_sub(successor.opened.saturating_sub(end.until));
+        let origin = successor.origin.as_ref();
+        let is_ancestor = origin.is_some_and(|origin| origin.timeline == other.id);
+        let needed = needed_snapshot(bucket, timelines, other.id)?;
+        if needed.is_none() && end.until < now.saturating_sub(end.retention) {
             let snapshots = bucket.snapshots(other.id)?;
             if !snapshots.is_empty() {
                 bucket.verify_snapshot(own.id, newest)?;
             }
             bucket.delete(snapshots.iter().map(|snapshot| snapshot.path(other.id)))?;
             bucket.delete_dir(&other.id.claims())?;
-            // Keep the last segment, because it records the highest revision.
+            // Keep the last segment, because it records the highest revision and the fence.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
+        } else if is_ancestor {
+            prune_one(bucket, other.id, now, end.retention, needed)?;
+        }
+        if is_ancestor {
+            successor = other;
         }
     }
     Ok(())
 }
 
-/// Finds a snapshot from which the whole retention period can be restored. If it is intact, deletes
+/// Returns the oldest snapshot of `source` that an inherited snapshot depends on.
+fn needed_snapshot(
+    bucket: &Bucket,
+    timelines: &[Timeline],
+    source: TimelineId,
+) -> Result<Option<SnapshotName>> {
+    let mut needed = Vec::new();
+    for timeline in timelines {
+        if let Some(origin) = (timeline.origin.as_ref()).filter(|origin| origin.timeline == source)
+            && (bucket.snapshots(timeline.id)?.iter()).any(|name| name.is_inherited)
+            && bucket.end(timeline.id)?.is_some()
+        {
+            needed.push(origin.snapshot);
+        }
+    }
+    Ok(needed.into_iter().min())
+}
+
+/// Deletes the expired objects of a timeline, and thins out its snapshots.
+fn prune_one(
+    bucket: &Bucket,
+    timeline: TimelineId,
+    now: u64,
+    retention: u64,
+    needed: Option<SnapshotName>,
+) -> Result<()> {
+    let expired_at = now.saturating_sub(retention);
+    let until = needed.map_or(expired_at, |name| name.time.min(expired_at));
+    let expired = expire(bucket, timeline, until, now);
+    expired.and(thin(bucket, timeline, now))
+}
+
+/// Finds a snapshot from which all times after `until` can be restored. If it is intact, deletes
 /// all objects that are older than that snapshot.
-fn prune_own(bucket: &Bucket, timeline: TimelineId, now: u64, retention: u64) -> Result<()> {
+fn expire(bucket: &Bucket, timeline: TimelineId, until: u64, now: u64) -> Result<()> {
     let mut old = bucket.snapshots(timeline)?;
-    old.retain(|snapshot| snapshot.time <= now.saturating_sub(retention));
-    let Some(kept) = newest_stable(&old, now) else {
+    let is_usable = |name: &&SnapshotName| name.time <= until && !name.is_inherited;
+    let usable = Vec::from_iter(old.iter().filter(is_usable).copied());
+    let Some(kept) = newest_stable(&usable, now) else {
         return Ok(());
     };
-    old.retain(|snapshot| *snapshot < kept);
+    old.retain(|snapshot| snapshot.is_inherited || *snapshot < kept);
     let kept: Manifest = if old.is_empty() {
         bucket.read(&kept.path(timeline))?
     } else {

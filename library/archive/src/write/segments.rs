@@ -6,11 +6,12 @@ use little_raft::error::ReadError;
 use little_raft::raw::{LogId, RawStateMachine};
 use little_raft::storage::Entry;
 
-use super::Job;
+use super::job::Job;
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
-use crate::names::SegmentName;
+use crate::names::{SegmentName, SnapshotName};
 use crate::segment::{ChainEnd, Segment};
+use crate::snapshot::Manifest;
 use crate::time::{cluster_time, duration_nanos, nanos};
 use crate::timeline::Timeline;
 
@@ -35,15 +36,48 @@ impl<M: RawStateMachine> Job<M> {
             .wait(self.replica.export_entries(first, max_bytes))??)
     }
 
-    /// Writes the first segment of a timeline, after checking that the store supports conditional
-    /// writes.
+    /// Starts the chain of a timeline, after checking that the store supports conditional writes.
     pub(super) fn begin(&self, timeline: &Timeline) -> Result<ChainEnd> {
         if self.bucket.create(&timeline.path(), timeline)? {
-            Err(ArchiveError::Unconditional(self.bucket.url.to_string()))
-        } else {
-            let clock = ClockSample::in_sync(cluster_time(&self.replica));
-            self.mark_gap(timeline, SegmentName::BEGIN, clock)
+            return Err(ArchiveError::Unconditional(self.bucket.url.to_string()));
         }
+        if let Some(origin) = &timeline.origin {
+            return self.inherit(timeline, origin.begin);
+        }
+        let clock = ClockSample::in_sync(cluster_time(&self.replica));
+        self.mark_gap(timeline, SegmentName::BEGIN, clock)
+    }
+
+    /// Starts the chain of a restored cluster with its first entry, which follows `begin`. Its
+    /// segments are then restorable before the first snapshot has been uploaded.
+    ///
+    /// The returned end is not stored. It follows from the timeline's record, so that all writers
+    /// compete for the same first segment.
+    fn inherit(&self, timeline: &Timeline, begin: LogId) -> Result<ChainEnd> {
+        self.barrier()?;
+        let (opened, clock) = (timeline.opened, ClockSample::in_sync(timeline.opened));
+        let end = self.end(timeline, SegmentName::BEGIN, 1, opened, (begin, 0), clock)?;
+        if self.bucket.snapshots(timeline.id)?.is_empty() {
+            // The restore has written the first entry, and the first leader the second one.
+            let started = match self.entries(begin.index + 2, 0) {
+                Err(ArchiveError::Read(ReadError::Compacted { .. })) => None,
+                entries => entries?.first().map(|entry| entry.time),
+            };
+            let name = SnapshotName {
+                time: started.map_or(opened, |time| time.max(opened)),
+                segment: end.run,
+                revision: timeline.revision.min(end.revision),
+                is_inherited: true,
+            };
+            let manifest = Manifest {
+                position: begin,
+                first: end.next(),
+                started_at: opened,
+                parts: 0,
+            };
+            self.bucket.create(&name.path(timeline.id), &manifest)?;
+        }
+        Ok(end)
     }
 
     /// Writes an empty segment, which indicates that the chain resumes at the current applied
@@ -99,6 +133,8 @@ impl<M: RawStateMachine> Job<M> {
             idle_interval: duration_nanos(self.idle_interval()),
             clock,
             timeline: timeline.clone(),
+            fenced_by: None,
+            token_hash: self.replica.status().membership().token_hash,
         })
     }
 

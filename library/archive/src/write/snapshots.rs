@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 
 use little_raft::raw::RawStateMachine;
 
-use super::Job;
+use super::job::Job;
 use super::prune::prune;
-use super::status::Check;
+use super::status::{Check, Work};
 use super::task::Task;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
 use crate::snapshot::{Manifest, Parts};
-use crate::time::cluster_time;
-use crate::time::duration_nanos;
+use crate::time::{cluster_time, duration_nanos};
 use crate::timeline::Timeline;
 use crate::verify::Findings;
 
@@ -82,6 +81,7 @@ impl Snapshots {
             self.failed = Some((Instant::now(), pause.min(job.lag_multiple(RETRY_MAX))));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.failed(&error);
+            job.progress.finished(Work::Snapshot, Some(&error));
             Next::NotStarted
         });
     }
@@ -92,7 +92,9 @@ impl Snapshots {
     }
 
     fn is_due<M: RawStateMachine>(&self, job: &Job<M>) -> bool {
-        let usable = self.newest.filter(|newest| Some(*newest) != self.unusable);
+        let usable = self
+            .newest
+            .filter(|newest| Some(*newest) != self.unusable && !newest.is_inherited);
         let is_old = usable.is_none_or(|newest| {
             let mut interval = job.settings.snapshot_interval;
             if self.published == Some((newest, job.replica.status().applied)) {
@@ -119,6 +121,7 @@ impl Snapshots {
             name.time = name.time.max(end.last.1);
             // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(timeline), &manifest)?;
+            job.progress.finished(Work::Snapshot, None);
             self.published = Some((name, manifest.position.index));
             (self.newest, self.next, self.failed) = (Some(name), Next::NotStarted, None);
         }
@@ -132,19 +135,23 @@ impl Snapshots {
             let pruned = self.pruned.as_mut();
             pruned.is_none_or(|(after, task)| after != newest && task.result().is_some())
         };
-        let Some(newest) = self.newest.filter(is_due) else {
+        let Some(newest) = self.newest.filter(|name| !name.is_inherited).filter(is_due) else {
             return Ok(());
         };
         let (timeline, retention) = (timeline.clone(), duration_nanos(job.settings.retention));
         let progress = job.progress.clone();
         let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
-            Ok(()) => progress.checked(Check::Pruning, None),
+            Ok(()) => {
+                progress.checked(Check::Pruning, None);
+                progress.finished(Work::Pruning, None);
+            }
             Err(ArchiveError::Interrupted(_)) => {}
             // Missing objects are left to the periodic check, which tolerates concurrent pruning.
             Err(error @ ArchiveError::Corrupt { .. }) if !error.is_missing() => {
                 progress.checked(Check::Pruning, Some(error.to_string()));
             }
             Err(error) => {
+                progress.finished(Work::Pruning, Some(&error));
                 tracing::warn!(
                     "cannot delete expired objects from the archive, retrying after the next \
                      snapshot: {error}"
@@ -185,6 +192,7 @@ impl<M: RawStateMachine> Job<M> {
             revision: self.read_revision()?,
             time: cluster_time(&self.replica),
             segment: manifest.first.number,
+            is_inherited: false,
         };
         Ok(Next::Uploaded(
             name,

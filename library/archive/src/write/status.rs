@@ -34,6 +34,55 @@ pub struct Status {
     pub corruption: Option<String>,
     /// The difference between this replica's wall clock and cluster time, in either direction.
     pub clock_offset: Duration,
+    /// The last error of the snapshots, merges or deletions, if they have failed twice in a row. The
+    /// archive then keeps growing, and restores take longer. Only the leader reports it.
+    pub maintenance_error: Option<String>,
+    /// The reason why [`restore_if_empty`](crate::Archive::restore_if_empty) would wait forever if
+    /// this cluster lost its disks. Only the leader checks the archive, every five minutes.
+    pub restore_obstacle: Option<String>,
+    /// Whether an automatic restore has replaced this cluster, which rejects writes.
+    pub is_fenced: bool,
+}
+
+impl Status {
+    /// Describes everything that needs an operator's attention. The descriptions contain no details
+    /// about the object store, which are in the log.
+    pub fn problems(&self) -> Vec<String> {
+        let lag = self.behind_since.map(|since| {
+            let since = Utc(since);
+            format!(
+                "the archive has been lagging since {since}; see this member's log for the cause"
+            )
+        });
+        let problems = [
+            (
+                self.is_fenced,
+                "the cluster is fenced and rejects writes, because a restored cluster has replaced it",
+            ),
+            (
+                self.corruption.is_some(),
+                "the archive has missing or corrupt objects; run `archive verify`",
+            ),
+            (
+                self.maintenance_error.is_some(),
+                "snapshots or deletions in the archive keep failing; see this member's log",
+            ),
+            (
+                self.restore_obstacle.is_some(),
+                "the cluster could not be restored automatically; see this member's log",
+            ),
+        ];
+        let problems = problems.into_iter().filter(|(is_present, _)| *is_present);
+        problems.map(|(_, text)| text.into()).chain(lag).collect()
+    }
+}
+
+/// Background work whose repeated failure is reported.
+#[derive(Clone, Copy)]
+pub(super) enum Work {
+    Snapshot,
+    Pruning,
+    Merging,
 }
 
 /// A background task that can find corruption.
@@ -70,6 +119,9 @@ struct ProgressState {
     error: Option<String>,
     /// The latest result of each [`Check`].
     corruption: [Option<String>; 2],
+    /// The number of consecutive failures of each kind of [`Work`], and the last error.
+    failures: [(u32, String); 3],
+    restore_obstacle: Option<String>,
 }
 
 impl Progress {
@@ -86,13 +138,16 @@ impl Progress {
             .fresh_at
             .is_some_and(|at| at.elapsed() > self.patience);
         let behind_since = is_behind.then_some(known.complete_until);
+        let failing = known.failures.iter().find(|(count, _)| *count > 1);
         Status {
             is_writer: known.fresh_at.is_some(),
             behind_since: behind_since.or(known.missing_since).map(system_time),
             last_snapshot: known.last_snapshot.map(system_time),
             error: known.error.clone(),
             corruption: known.corruption.iter().find_map(Clone::clone),
-            clock_offset: Duration::ZERO,
+            maintenance_error: failing.map(|(_, error)| error.clone()),
+            restore_obstacle: known.restore_obstacle.clone(),
+            ..Status::default()
         }
     }
 
@@ -142,6 +197,16 @@ impl Progress {
             tracing::warn!("the archive is corrupt: {problem}; run `archive verify` for details");
         }
         self.known().corruption[check as usize] = problem;
+    }
+
+    pub fn finished(&self, work: Work, error: Option<&dyn std::error::Error>) {
+        let failures = &mut self.known().failures[work as usize];
+        let failed = error.map(|error| (failures.0.saturating_add(1), error.to_string()));
+        *failures = failed.unwrap_or_default();
+    }
+
+    pub fn checked_restore(&self, obstacle: Option<String>) {
+        self.known().restore_obstacle = obstacle;
     }
 
     pub fn want(&self, time: u64) {

@@ -12,7 +12,8 @@ const DAY: u64 = 86_400_000_000_000;
 
 /// Thins out the snapshots of the days that ended at least one day before `now`.
 pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()> {
-    let all = bucket.snapshots(timeline)?;
+    let mut all = bucket.snapshots(timeline)?;
+    all.retain(|snapshot| !snapshot.is_inherited);
     let mut old = all.clone();
     old.retain(|snapshot| snapshot.time / DAY + 1 < now / DAY);
     let runs = runs(bucket.log(timeline)?.0);
@@ -21,9 +22,6 @@ pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()
         let run = runs.partition_point(|run| run[0].first.number <= snapshot.segment);
         (snapshot.time / DAY, run)
     };
-    // The remaining members of a restored cluster need the snapshot that the first one used.
-    let timelines = bucket.timelines()?.into_iter();
-    let origins = Vec::from_iter(timelines.filter_map(|other| Some(other.origin?.snapshot)));
     // If the response to a manifest write is lost, the retry may use a later time in the name. The
     // two manifests have the same first segment, and deleting one would delete their shared parts.
     let shares_parts = |snapshot: &SnapshotName| {
@@ -33,7 +31,7 @@ pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()
     let mut outcome = Ok(());
     for snapshots in old.chunk_by(|a, b| group(a) == group(b)) {
         let mut redundant = snapshots[1..].to_vec();
-        redundant.retain(|snapshot| !origins.contains(snapshot) && !shares_parts(snapshot));
+        redundant.retain(|snapshot| !shares_parts(snapshot));
         if !redundant.is_empty() {
             // Corruption in one day must not prevent the thinning of later days.
             outcome = outcome.and(delete_reachable(bucket, timeline, snapshots[0], &redundant));

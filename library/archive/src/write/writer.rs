@@ -15,10 +15,10 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::{Codec, Entry, EntryKind};
 use little_raft_engine::SkipCommand;
 
+use super::job::{Job, POLL_INTERVAL};
 use super::maintenance::Maintenance;
 use super::snapshots::Snapshots;
 use super::status::Check;
-use super::{Job, POLL_INTERVAL};
 use crate::clock::{ClockSample, SampleFilter};
 use crate::error::{ArchiveError, Result};
 use crate::segment::{ChainEnd, Segment};
@@ -77,7 +77,9 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let former = former.take().filter(continues);
         let tasks = former.map(|writer| (writer.snapshots, writer.maintenance));
         let (mut snapshots, maintenance) = tasks.unwrap_or_default();
-        snapshots.newest = newest.filter(|name| name.segment >= end.run && name.time <= end.until);
+        snapshots.newest = newest.filter(|name| {
+            name.segment >= end.run && (name.is_inherited || name.time <= end.until)
+        });
         let writer = Self {
             job,
             timeline,
@@ -96,7 +98,10 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let (job, now, started_at) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
-        if let Some(findings) = self.maintenance.advance(job, &self.end)? {
+        if let Some(findings) = self
+            .maintenance
+            .advance(job, &self.end, self.snapshots.newest)?
+        {
             job.progress.checked(Check::Periodic, findings.first());
             self.snapshots.replace_if_affected(&findings);
         }

@@ -171,8 +171,8 @@ pub enum StartError {
     ForeignState,
     /// A durable state machine contains data that the cluster's log does not account for.
     #[error(
-        "the state machine contains data from outside the cluster; start this replica as the only \
-         initial member with `Builder::import`, or start it with an empty state directory"
+        "the state machine contains data from outside the cluster; only the first member of a new \
+         cluster can import data (`Builder::import`), so start others with an empty state directory"
     )]
     ExistingState,
     /// A durable state machine needs a data directory, but the replica uses a custom storage and

@@ -63,6 +63,8 @@ struct Attempt<R> {
     number: u64,
     /// The index of the attempt's entry, once that entry is in the local log.
     index: Option<u64>,
+    /// The commit index when the attempt was sent. Its entry can only come later.
+    committed: u64,
     submission: Submission<R>,
 }
 
@@ -108,7 +110,8 @@ impl<R: Send + 'static> Proposals<R> {
                 self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
                 return;
             };
-            if let Some(error) = self.gate.rejection(&submission) {
+            let fenced = raft.membership().is_fenced.then_some(ProposeError::Fenced);
+            if let Some(error) = fenced.or(self.gate.rejection(&submission)) {
                 self.fail(submission, error, ended);
                 continue;
             }
@@ -135,6 +138,7 @@ impl<R: Send + 'static> Proposals<R> {
             self.sent.push_back(Attempt {
                 number,
                 index: None,
+                committed: raft.committed(),
                 submission,
             });
         }
@@ -284,10 +288,9 @@ impl<R: Send + 'static> Proposals<R> {
     /// unknown.
     pub fn covered_by_snapshot(&mut self, last: LogId, ended: &mut Completions) {
         if last.term >= self.term {
-            let first_after = self
-                .sent
-                .iter()
-                .position(|attempt| attempt.index > Some(last.index));
+            let first_after = self.sent.iter().position(|attempt| {
+                attempt.index > Some(last.index) || attempt.committed >= last.index
+            });
             let unknown = ProposeError::Unknown(UnknownCause::Snapshot);
             self.fail_sent(..first_after.unwrap_or(self.sent.len()), unknown, ended);
         }

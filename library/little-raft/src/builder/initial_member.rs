@@ -22,6 +22,8 @@ pub struct InitialMember {
     pub members: Vec<Member>,
     /// The cluster token.
     pub token: String,
+    /// Whether a member file shows that the replica has had data.
+    pub has_member_file: bool,
     log_dir: PathBuf,
     state: Vec<PathBuf>,
     addresses: BTreeSet<String>,
@@ -48,6 +50,7 @@ impl<M: RawStateMachine> Builder<M> {
             id: self.id,
             members: self.members.clone(),
             token: self.bootstrap.token.clone(),
+            has_member_file: self.plan_repairs().is_some_and(|it| it.has_member_file()),
             log_dir: self.chosen_data_dir(),
             state: self.member_paths().1,
             addresses: self.plan_bootstrap().known_addresses(file.as_ref()),

@@ -37,6 +37,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// The replica must be the only initial member, or be
     /// [initialized](crate::Replica::initialize). Members that are added later receive a snapshot.
     /// On a replica that joins a cluster, this setting has no effect, so all replicas can share it.
+    /// If that replica has existing state, it stops with
+    /// [`ExistingState`](crate::error::StartError::ExistingState).
     pub fn import(mut self) -> Self {
         self.imports = true;
         self

@@ -151,6 +151,7 @@ fn is_reflected_in(change: &Change, members: &Membership) -> bool {
             is(*id, &|member| member.directory_id == Some(*directory_id))
         }
         Change::Readmit(id, _) => is(*id, &|member| member.role == Some(Role::Learner)),
+        Change::Fence => members.is_fenced,
         Change::SetTiming(timing) => members.timing == Some(*timing),
     }
 }

@@ -193,3 +193,26 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         self.usual.supported_verify_schemes()
     }
 }
+
+/// Returns a hint if `error` may be caused by a certificate or key that other TLS libraries accept.
+pub fn unsupported_hint(error: &rustls::Error) -> Option<&'static str> {
+    use rustls::CertificateError::{
+        Other, UnsupportedSignatureAlgorithmContext,
+        UnsupportedSignatureAlgorithmForPublicKeyContext,
+    };
+
+    let is_unsupported = matches!(
+        error,
+        rustls::Error::General(_)
+            | rustls::Error::InvalidCertificate(
+                Other(_)
+                    | UnsupportedSignatureAlgorithmContext { .. }
+                    | UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+            )
+    );
+    is_unsupported.then_some(
+        "; X.509 version 1, P-521 keys and ECDSA with SHA-512 are not supported; reissue such \
+         certificates with `openssl x509 -req -sha256 -extfile FILE` and RSA or P-256 keys (see \
+         docs/how-to/migrate-from-etcd.md)",
+    )
+}

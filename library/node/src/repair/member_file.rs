@@ -129,6 +129,11 @@ impl Repairer {
         Ok(file)
     }
 
+    /// Returns whether a member file exists, even if it is corrupt or lists no peers.
+    pub fn has_member_file(&self) -> bool {
+        !matches!(self.read_either_copy(), Ok(None))
+    }
+
     fn read_either_copy(&self) -> Result<Option<MemberFile>, StartError> {
         let mut outcome = Ok(None);
         for path in [self.inner_path()].into_iter().chain(self.outer_path()) {

@@ -56,6 +56,8 @@ pub struct Status {
     pub members: Arc<[Member]>,
     /// The version of the membership, which increases with every change.
     pub members_version: u64,
+    /// Whether the cluster rejects proposals, because another cluster has replaced it.
+    pub is_fenced: bool,
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
@@ -182,6 +184,7 @@ impl Status {
             last_matching_digest: 0,
             members: Arc::default(),
             members_version: 0,
+            is_fenced: false,
             cluster_version: 0,
             upgrade_blockers: Vec::new(),
             timing,
@@ -203,6 +206,7 @@ impl Status {
         self.members_version = membership.version;
         self.members = membership.members.clone().into();
         self.cluster_timing = membership.timing;
+        self.is_fenced = membership.is_fenced;
     }
 
     /// Returns whether the status has changed.
@@ -221,6 +225,7 @@ impl Status {
             timing: self.cluster_timing,
             instance: self.instance,
             token_hash: self.token_hash,
+            is_fenced: self.is_fenced,
         }
     }
 

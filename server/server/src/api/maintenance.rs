@@ -15,7 +15,6 @@ use little_raft_api::etcdserverpb::{
     HashResponse, MoveLeaderRequest, MoveLeaderResponse, ResponseHeader, SnapshotRequest,
     StatusRequest, StatusResponse,
 };
-use little_raft_archive::time::Utc;
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;
@@ -42,17 +41,9 @@ impl Maintenance for Api {
         }
         // Unprivileged clients can read the status, so details about the object store and its error
         // appear only in the server log.
-        let archive = self.archive_status();
-        if archive.corruption.is_some() {
-            let error = "the archive has missing or corrupt objects; run `archive verify`";
-            common_status.errors.push(error.into());
-        }
-        if let Some(since) = archive.behind_since {
-            common_status.errors.push(format!(
-                "the archive has been lagging since {}; see this member's log for the cause",
-                Utc(since)
-            ));
-        }
+        common_status
+            .errors
+            .extend(self.archive_status().problems());
         Ok(Response::new(StatusResponse {
             db_size: signed(self.reader.file_bytes()),
             raft_applied_index: status.applied,

@@ -1,20 +1,30 @@
-//! Read-only commands that inspect an archive. They do not need a running server.
+//! Commands that initialize and inspect an archive. They do not need a running server.
 
 use std::env;
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{Archive, ArchiveError, Contents, TimelineId, time};
+use little_raft_archive::{Archive, ArchiveError, TimelineId, time};
 use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
 use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};
+use crate::config::DEFAULT_TOKEN;
 use crate::status::rejected;
 
 /// The subcommands of `archive`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ArchiveCommand {
+    /// Create the marker that --archive-restore-if-empty requires. Run it once per cluster.
+    Init {
+        /// The archive.
+        #[command(flatten)]
+        location: LocationArgs,
+        /// Cluster token, as passed to `serve`.
+        #[arg(long, env = "LITTLE_RAFT_INITIAL_CLUSTER_TOKEN", default_value = DEFAULT_TOKEN)]
+        initial_cluster_token: String,
+    },
     /// List an archive's timelines and restorable time ranges.
     List(LocationArgs),
     /// Download a whole archive, and check that no object is missing or corrupt.
@@ -64,13 +74,13 @@ pub struct LocationArgs {
 }
 
 impl LocationArgs {
-    fn read(
+    fn run<T>(
         self,
-        read: fn(&Archive) -> Result<Contents, ArchiveError>,
-    ) -> Result<Contents, PointInTimeError> {
+        command: impl FnOnce(&Archive) -> Result<T, ArchiveError>,
+    ) -> Result<T, PointInTimeError> {
         let url = self.url.or(self.archive_url);
         let url = url.expect("clap should require one of the two arguments");
-        Ok(read(&self.key.open(&url)?)?)
+        Ok(command(&self.key.open(&url)?)?)
     }
 }
 
@@ -90,9 +100,18 @@ pub struct UrlArgs {
 pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
-        ArchiveCommand::List(location) => print(&location.read(Archive::contents)?.to_string()),
+        ArchiveCommand::Init {
+            location,
+            initial_cluster_token: token,
+        } => {
+            location.run(|archive| archive.initialize(&token))?;
+            print(&format!(
+                "the archive belongs to the cluster with the token {token:?}\n"
+            ))
+        }
+        ArchiveCommand::List(location) => print(&location.run(Archive::contents)?.to_string()),
         ArchiveCommand::Verify(location) => {
-            let contents = location.read(Archive::verify)?;
+            let contents = location.run(Archive::verify)?;
             print(&format!("{contents}no object is missing or corrupt\n"))
         }
         ArchiveCommand::Deletions {

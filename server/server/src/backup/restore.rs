@@ -6,14 +6,7 @@
 //! cluster may have served, and earlier revisions are treated as compacted. Revisions are preserved
 //! only for an etcd snapshot, because an operator who migrates from etcd shuts it down permanently
 //! before taking the final snapshot.
-//!
-//! The data directory is built under a temporary name and renamed when complete, so a crash leaves
-//! either a complete data directory or none at all. If the data directory already exists and is
-//! empty, it may be a mount point, which a rename cannot replace. In that case, the data is built
-//! in a temporary subdirectory and then moved into the data directory.
 
-use std::ffi::OsStr;
-use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +14,7 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
-use little_raft_archive::{Archive, Branch, TimelineId, WorkDir};
+use little_raft_archive::{Archive, Branch, Staging, TimelineId};
 use little_raft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
@@ -101,9 +94,6 @@ impl RestoreArgs {
     }
 }
 
-/// The name, or name suffix, of the temporary directory.
-const RESTORING: &str = "restoring";
-
 /// An error from restoring a backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -126,9 +116,9 @@ pub enum RestoreError {
     /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
     Past(#[from] PointInTimeError),
-    /// The data directory is not empty.
-    #[error("{} already exists and is not empty; specify a new data directory", .0.display())]
-    Exists(PathBuf),
+    /// The data directory is not empty, or the restored files cannot be installed in it.
+    #[error(transparent)]
+    Staging(#[from] io::Error),
     /// The data directory cannot be created.
     #[error("cannot create {}: {source}", path.display())]
     DataDir {
@@ -186,8 +176,7 @@ pub enum DataOrigin {
 pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
     let mut args = args.clone();
     args.access.dry_run = true;
-    let (_, _, content) = build(&args, WorkDir::near)?;
-    Ok(content)
+    Ok(build(&args)?.1)
 }
 
 /// Creates a data directory from a backup.
@@ -197,17 +186,11 @@ pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
 /// Returns an error if the data directory is not empty, or cannot be created from this backup and
 /// configuration. A failed restore leaves no data directory behind.
 pub fn restore(args: &RestoreArgs) -> Result<RestoredMember, RestoreError> {
-    let (unfinished, restored, _) = build(args, begin)?;
-    finish(&unfinished.keep(), &restored.data_dir)?;
-    Ok(restored)
+    Ok(build(args)?.0)
 }
 
-/// Restores the member into a temporary directory created by `work_dir`. Also returns a description
-/// of the restored data.
-fn build(
-    args: &RestoreArgs,
-    work_dir: fn(&Path) -> io::Result<WorkDir>,
-) -> Result<(WorkDir, RestoredMember, String), RestoreError> {
+/// Restores the member, and also returns a description of the restored data.
+fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
     let (own, members) = args.member.initial_members()?;
     let member = |state: &str| {
         let members = members
@@ -216,17 +199,15 @@ fn build(
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
     let (url, data_dir) = (args.archive_url()?, args.data_dir());
-    if has_data(&data_dir) {
-        return Err(RestoreError::Exists(data_dir));
-    }
-    let dir = work_dir(&data_dir).map_err(|source| RestoreError::DataDir {
-        path: data_dir.clone(),
-        source,
-    })?;
-    let (cluster, revision, origin, content) = match url {
-        Some(url) => from_archive(args, url, member(""), dir.path()),
-        None => from_file(args, member, dir.path()),
-    }?;
+    let fill = |dir: &Path| {
+        data_dir::make(dir)?;
+        match url {
+            Some(url) => from_archive(args, url, member(""), dir),
+            None => from_file(args, member, dir),
+        }
+    };
+    let (cluster, revision, origin, content) =
+        Staging::new(&data_dir).restore(args.access.dry_run, fill)?;
     let restored = RestoredMember {
         id: own.id,
         cluster,
@@ -234,7 +215,7 @@ fn build(
         revision,
         origin,
     };
-    Ok((dir, restored, content))
+    Ok((restored, content))
 }
 
 /// The new cluster's ID, its first revision, the source of its data, and a description of that
@@ -281,7 +262,9 @@ fn from_archive(
     let archive = args.moment.moment.open(url);
     let archive = archive.and_then(|archive| args.access.apply(archive, args.timeline.is_none()));
     let archive = archive.map_err(PointInTimeError::from)?;
-    let old = args.moment.replay(&archive, args.timeline, dir)?;
+    let old = args
+        .moment
+        .replay(&archive, args.timeline, &dir.with_file_name(""))?;
     let headroom = args.bump_revision.unwrap_or(BUMP);
     let (member, Branch { id, revision }) = branch(&old, member, headroom)?;
     let cluster = make(
@@ -324,9 +307,9 @@ fn branch(
     member: Restoration,
     headroom: u64,
 ) -> Result<(Restoration, Branch), PointInTimeError> {
-    let branch = old.past.branch(&member, old.revision(), headroom)?;
+    let (member, branch) = old.past.branch(member, old.revision(), headroom)?;
     let raise = bump::raise(branch.revision.saturating_sub(old.revision()));
-    Ok((member.cluster_id(branch.id.0).first_command(raise), branch))
+    Ok((member.first_command(raise), branch))
 }
 
 /// Creates a member's log and store in `dir` and returns the cluster ID.
@@ -341,60 +324,4 @@ fn make(
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(explain)?;
     Ok(cluster)
-}
-
-/// Creates the temporary directory, removing leftovers from an earlier attempt.
-fn begin(data_dir: &Path) -> io::Result<WorkDir> {
-    let unfinished = if data_dir.exists() {
-        data_dir.join(RESTORING)
-    } else {
-        let mut name = data_dir.as_os_str().to_owned();
-        name.push(".");
-        name.push(RESTORING);
-        name.into()
-    };
-    WorkDir::create(|| match fs::remove_dir_all(&unfinished) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => data_dir::make(&unfinished).map(|()| unfinished),
-    })
-}
-
-/// Returns whether the directory contains files that may be needed. An unreadable directory is
-/// treated as non-empty.
-fn has_data(dir: &Path) -> bool {
-    // A freshly formatted volume contains `lost+found`.
-    let is_ours = |name: &OsStr| name == RESTORING || name == "lost+found";
-    match fs::read_dir(dir) {
-        Ok(mut entries) => {
-            entries.any(|entry| entry.map_or(true, |entry| !is_ours(&entry.file_name())))
-        }
-        Err(error) => error.kind() != io::ErrorKind::NotFound,
-    }
-}
-
-/// Renames the completed directory to its final name. The files in the directory have already been
-/// synced, but the directory entries have not.
-fn finish(unfinished: &Path, data_dir: &Path) -> Result<(), RestoreError> {
-    let flushed = File::open(unfinished).and_then(|dir| dir.sync_all());
-    let renamed = flushed.and_then(|()| {
-        if unfinished.parent() == Some(data_dir) {
-            move_up(unfinished, data_dir)
-        } else {
-            data_dir::rename(unfinished, data_dir)
-        }
-    });
-    renamed.map_err(|source| RestoreError::DataDir {
-        path: data_dir.into(),
-        source,
-    })
-}
-
-/// Moves the contents of the temporary directory into its parent. The log is moved before the
-/// store, so that a crash between the two moves leaves a log without a store. The member refuses to
-/// start in that state.
-fn move_up(unfinished: &Path, data_dir: &Path) -> io::Result<()> {
-    for part in [log_dir, store_file] {
-        data_dir::rename(&part(unfinished), &part(data_dir))?;
-    }
-    fs::remove_dir(unfinished)
 }

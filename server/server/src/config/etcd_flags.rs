@@ -44,8 +44,7 @@ const UNUSED: &[(&str, &str)] = &[
     ("experimental-compaction-sleep-interval", ""),
     ("experimental-corrupt-check-time", "0s"),
     ("experimental-downgrade-check-time", ""),
-    ("experimental-enable-lease-checkpoint", "false"),
-    ("experimental-enable-lease-checkpoint-persist", "false"),
+    ("experimental-enable-lease-checkpoint-persist", "true"),
     ("experimental-enable-v2v3", ""),
     ("experimental-initial-corrupt-check", "true"),
     ("experimental-memory-mlock", "false"),
@@ -130,7 +129,14 @@ const REJECTED: &[(&str, &str, &str)] = &[
 
 /// The unsupported etcd flags that were set.
 #[derive(Clone, Debug, Default)]
-pub struct EtcdFlags(Vec<&'static str>);
+pub struct EtcdFlags {
+    given: Vec<&'static str>,
+    /// Whether a feature gate enables lease checkpoints.
+    pub(crate) checkpoints_leases: bool,
+}
+
+/// The only feature gate that has an effect.
+const CHECKPOINT_GATE: &str = "LeaseCheckpoint";
 
 impl EtcdFlags {
     /// Returns a warning for each flag that has no effect.
@@ -140,12 +146,12 @@ impl EtcdFlags {
     /// Returns an error that suggests an alternative if a flag cannot be safely ignored.
     pub(crate) fn warnings(&self) -> Result<Vec<String>, ConfigError> {
         for (flag, _, instead) in REJECTED {
-            if self.0.contains(flag) {
+            if self.given.contains(flag) {
                 return Err(ConfigError::Unavailable { flag, instead });
             }
         }
         let warning = |flag: &&str| format!("--{flag} has no effect{}", consequence(flag));
-        Ok(self.0.iter().map(warning).collect())
+        Ok(self.given.iter().map(warning).collect())
     }
 }
 
@@ -176,8 +182,16 @@ impl FromArgMatches for EtcdFlags {
             let value = matches.get_one::<String>(flag);
             value.is_some_and(|value| value != usual)
         };
-        let given = all().filter(asks_for_more).map(|(flag, _)| flag);
-        Ok(Self(given.collect()))
+        let mut given = Vec::from_iter(all().filter(asks_for_more).map(|(flag, _)| flag));
+        let gates = matches.get_one::<String>("feature-gates");
+        let gates = Vec::from_iter(gates.iter().flat_map(|list| list.split(',')).map(str::trim));
+        let checkpoints_leases = gates.contains(&&*format!("{CHECKPOINT_GATE}=true"));
+        let has_other_gates = gates.iter().any(|gate| !gate.starts_with(CHECKPOINT_GATE));
+        given.retain(|flag| *flag != "feature-gates" || has_other_gates);
+        Ok(Self {
+            given,
+            checkpoints_leases,
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -173,6 +173,13 @@ pub struct ServeArgs {
     /// compaction.
     #[arg(long, default_value = "0", help_heading = "Storage")]
     pub auto_compaction_retention: String,
+    /// Checkpoint the remaining TTL of leases, so that they expire despite leader changes.
+    #[arg(long, default_value_t = false, num_args = 0..=1, default_missing_value = "true")]
+    #[arg(require_equals = true, action = clap::ArgAction::Set, help_heading = "Storage")]
+    pub experimental_enable_lease_checkpoint: bool,
+    /// Seconds between the checkpoints of a lease, if they are enabled.
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..), hide = true)]
+    pub lease_checkpoint_interval: u32,
     /// Maximum request size in bytes, up to 16 MiB.
     #[arg(long, default_value_t = limits::REQUEST_BYTES, help_heading = "Client API")]
     pub max_request_bytes: u64,
@@ -296,10 +303,14 @@ pub struct Config {
     pub healing: RepairOptions,
     /// The interval between scrubs of the store, or `None` if scrubbing is disabled.
     pub scrub_interval: Option<Duration>,
+    /// The interval between the checkpoints of a lease, or `None` if they are disabled.
+    pub lease_checkpoints: Option<Duration>,
     /// The archive and its write settings, if configured. Always `None` for a witness.
     pub archive: Option<(Archive, Settings)>,
     /// Whether the archive is restored if all initial members start without data.
     pub restores_if_empty: bool,
+    /// The number of initial members in the flags, or `None` if they would not bootstrap a cluster.
+    pub configured_members: Option<usize>,
     /// Whether an initial member with an empty data directory waits for all other initial members.
     pub waits_for_all: bool,
     /// The cluster token.
@@ -423,12 +434,18 @@ impl Config {
             data_dir,
             healing: args.healing.options(),
             scrub_interval: args.healing.scrub_interval(),
+            lease_checkpoints: (args.experimental_enable_lease_checkpoint
+                || args.unused.checkpoints_leases)
+                .then(|| Duration::from_secs(args.lease_checkpoint_interval.into())),
             archive: if args.witness {
                 None
             } else {
                 (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
             },
             restores_if_empty: args.archive.archive_restore_if_empty,
+            configured_members: (args.member.initial_members().ok())
+                .filter(|_| !args.joins())
+                .map(|(_, members)| members.len()),
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::header::Entry;
 use axum::http::{Method, Version, header};
 use axum::response::Response;
 use bytes::Bytes;
@@ -132,7 +133,7 @@ struct ConnectionState {
 impl ConnectionState {
     fn answer(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response, Infallible>> {
         let Connection {
             login, unfinished, ..
@@ -140,7 +141,13 @@ impl ConnectionState {
         let anonymous = login.count_call().map(Arc::new);
         let framing = if is_grpc(&request) {
             self.uses_grpc.store(true, Ordering::Relaxed);
-            Framing::Grpc
+            match request.headers_mut().entry("grpc-encoding") {
+                Entry::Occupied(encoding) if encoding.get() == "gzip" => {
+                    encoding.remove();
+                    Framing::GrpcGzip
+                }
+                _ => Framing::Grpc,
+            }
         } else {
             Framing::Json(Json::default())
         };

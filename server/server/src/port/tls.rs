@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use little_raft_common::tls::{HANDSHAKE, LoadError, ServerTls};
-use little_raft_net::trust::{Condition, provider_with};
+use little_raft_net::trust::{Condition, provider_with, unsupported_hint};
 use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio_rustls::TlsAcceptor;
@@ -182,6 +182,9 @@ fn advice(error: &io::Error) -> &'static str {
     let error = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>());
+    if let Some(hint) = error.and_then(unsupported_hint) {
+        return hint;
+    }
     match error {
         Some(Error::NoCertificatesPresented) => {
             "; the client needs a certificate signed by --trusted-ca-file (etcdctl: --cert and \

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
 use little_raft::{Builder, Replica};
-use little_raft_archive::Archiver;
+use little_raft_archive::{Archiver, Staging};
 use tokio::sync::{oneshot, watch};
 
 use super::ServeError;
@@ -39,6 +39,12 @@ pub(super) async fn restore_if_empty(
     let Some((archive, _)) = config.archive.clone().filter(|_| config.restores_if_empty) else {
         return Ok(Some(builder));
     };
+    // The builder of a member with data ignores the flags.
+    archive.expect_restore(
+        config
+            .configured_members
+            .map(|count| (count, &config.token[..])),
+    );
     let failed = |source| ServeError::System {
         action: "restore from the archive",
         source,
@@ -61,6 +67,15 @@ pub(super) async fn restore_if_empty(
         }
         _ = stopping.wait_for(|stop| *stop) => Ok(None),
     }
+}
+
+/// Completes an interrupted restore, or fails if it must be repeated.
+pub(super) fn finish_restore(config: &Config) -> Result<(), ServeError> {
+    let finished = Staging::new(&config.data_dir).finish();
+    finished.map_err(|source| ServeError::System {
+        action: "use the data directory",
+        source,
+    })
 }
 
 /// Starts the archiver if an archive is configured.

@@ -63,6 +63,7 @@ pub(super) fn serve(
     let Some(builder) = runtime.block_on(restoring)? else {
         return Ok(None);
     };
+    archive::finish_restore(config)?;
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
     let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;

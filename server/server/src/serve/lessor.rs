@@ -10,7 +10,7 @@ use little_raft::error::ProposeError;
 use tonic::Status;
 
 use crate::command::command::Kind;
-use crate::command::{ExpireLease, Lease};
+use crate::command::{CheckpointLeases, ExpireLease, Lease};
 use crate::node::{Node, propose_error_status};
 use crate::store::Reader;
 
@@ -21,13 +21,17 @@ const RETRY: Duration = Duration::from_millis(100);
 const GRACE: Duration = Duration::from_millis(500);
 /// The maximum number of leases expired per batch, so that other commands are not starved.
 const EXPIRED_MAX: usize = 100;
+/// The maximum number of leases per checkpoint command.
+const CHECKPOINTED_MAX: usize = 1000;
+/// The number of searches for due checkpoints per checkpoint interval.
+const SEARCHES: u32 = 60;
 
-/// Expires leases whenever this replica is the leader.
-pub async fn run(node: &Node, reader: &Reader) {
+/// Expires leases whenever this replica is the leader, and checkpoints them at an interval.
+pub async fn run(node: &Node, reader: &Reader, checkpoints: Option<Duration>) {
     loop {
         let term = node.leads().await;
         let ended = tokio::select! {
-            ended = end_leases(node, reader, term) => ended,
+            ended = lead(node, reader, term, checkpoints) => ended,
             () = node.leadership_lost(term) => Ok(()),
         };
         if let Err(status) = ended {
@@ -83,10 +87,49 @@ impl Lessor {
     }
 }
 
-async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Status> {
+async fn lead(
+    node: &Node,
+    reader: &Reader,
+    term: u64,
+    checkpoints: Option<Duration>,
+) -> Result<(), Status> {
     // After the barrier, the store contains the leases from all earlier terms.
     node.barrier().await?;
     let lessor = Lessor::lead(reader.clone(), term, node.time());
+    // Neither task may be canceled while the term lasts, because it would lose a proposal's outcome.
+    let expiry = async {
+        while let Err(status) = end_leases(node, reader, &lessor).await {
+            tracing::debug!(term, reason = status.message(), "lease expiry is paused");
+            tokio::time::sleep(RETRY).await;
+        }
+    };
+    tokio::join!(expiry, checkpoint_leases(node, &lessor, checkpoints));
+    Ok(())
+}
+
+/// Checkpoints each lease that has not been renewed or checkpointed for `interval`.
+async fn checkpoint_leases(node: &Node, lessor: &Lessor, interval: Option<Duration>) {
+    let (Some(interval), Lessor { reader, term }) = (interval, lessor) else {
+        return;
+    };
+    loop {
+        let seconds = interval.as_secs().cast_signed();
+        let due = reader.take_checkpoints(node.time(), seconds, CHECKPOINTED_MAX);
+        if !due.is_empty() {
+            let leases = due.clone();
+            let command = Kind::CheckpointLeases(CheckpointLeases { leases });
+            match node.propose_in_term(*term, command).await {
+                Ok(()) => continue,
+                // Either the command takes effect or this term ends.
+                Err(error) if error.is_unknown() => {}
+                Err(_) => reader.cancel_checkpoints(&due),
+            }
+        }
+        tokio::time::sleep(interval / SEARCHES).await;
+    }
+}
+
+async fn end_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<(), Status> {
     let mut granted = reader.first_lease_end();
     loop {
         granted.mark_unchanged();
@@ -94,7 +137,7 @@ async fn end_leases(node: &Node, reader: &Reader, term: u64) -> Result<(), Statu
         match reader.next_lease_end().map(|end| end.saturating_sub(now)) {
             Some(0) => {
                 wait_for_keep_alives(node).await?;
-                expire(node, &lessor, now).await?;
+                expire(node, lessor, now).await?;
             }
             Some(left) => {
                 let left = Duration::from_nanos(left);

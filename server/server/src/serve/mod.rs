@@ -238,7 +238,8 @@ async fn serve_api(
     });
     let ending_leases = tokio::spawn({
         let api = Arc::clone(&api);
-        async move { lessor::run(&api.node, &api.reader).await }
+        let checkpoints = config.lease_checkpoints;
+        async move { lessor::run(&api.node, &api.reader, checkpoints).await }
     });
     let compacting = config.retention.map(|retention| {
         let compacting = compactor::run(Arc::clone(&api), retention);

@@ -42,6 +42,8 @@ pub enum CommandResponse {
     LeaseRevoke(LeaseRevokeResponse),
     /// The response to a lease expiry.
     ExpireLease,
+    /// Lease checkpoints were stored or cleared.
+    CheckpointLeases,
     /// The response to a change of users, roles or permissions.
     Auth,
     /// The response to an update of member attributes.
@@ -118,6 +120,10 @@ impl Execution<'_> {
             Kind::LeaseGrant(request) => Ok(CommandResponse::LeaseGrant(self.grant(&request)?)),
             Kind::LeaseRevoke(request) => {
                 Ok(CommandResponse::LeaseRevoke(self.revoke(request.id)?))
+            }
+            Kind::CheckpointLeases(checkpoints) => {
+                self.checkpoint(&checkpoints.leases);
+                Ok(CommandResponse::CheckpointLeases)
             }
             Kind::ExpireLease(ended) => {
                 self.expire(ended)?;

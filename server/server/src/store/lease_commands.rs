@@ -30,7 +30,12 @@ impl Execution<'_> {
         let ttl = request.ttl.max(TTL_MIN);
         let id = request.id;
         let granted = self.time;
-        let lease = Lease { id, ttl, granted };
+        let lease = Lease {
+            id,
+            ttl,
+            granted,
+            remaining: 0,
+        };
         self.state.leases.add(lease, self.time);
         self.mix_into_digest(&[id, ttl]);
         Ok(LeaseGrantResponse {
@@ -65,6 +70,13 @@ impl Execution<'_> {
             self.revoke(ended.id).map(drop)
         } else {
             Ok(())
+        }
+    }
+
+    pub(super) fn checkpoint(&mut self, checkpoints: &[Lease]) {
+        for lease in checkpoints {
+            self.state.leases.checkpoint(lease);
+            self.mix_into_digest(&[lease.id, lease.remaining]);
         }
     }
 

@@ -4,6 +4,10 @@
 //! A new leader has no record of which leases were renewed, so it resets every lease to its full
 //! TTL. Expiry goes through the log as a command, because all replicas must delete the same keys at
 //! the same log position.
+//!
+//! With frequent elections, a long lease would never expire. The leader can therefore *checkpoint*
+//! the remaining TTL through the log, and a new leader continues from there. A renewal is
+//! acknowledged only while its lease has no checkpoint, either stored or proposed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,10 +48,13 @@ pub struct LeaseTime {
     /// The remaining TTL in seconds.
     #[prost(int64, tag = "2")]
     pub left: i64,
-    /// Whether the lease's expiry has been proposed but the outcome is still unknown. If so, the
-    /// caller must retry the query.
+    /// Whether the lease's expiry or a checkpoint has been proposed but the outcome is still
+    /// unknown. If so, the caller must retry the query.
     #[prost(bool, tag = "3")]
-    pub is_ending: bool,
+    pub is_pending: bool,
+    /// The lease, if it has a checkpoint. To renew it, the caller must clear that and retry.
+    #[prost(message, optional, tag = "4")]
+    pub checkpointed: Option<Lease>,
 }
 
 /// Lease deadlines, in nanoseconds since the Unix epoch.
@@ -61,15 +68,21 @@ pub struct Deadlines {
     in_order: BTreeSet<(u64, i64)>,
     /// The leases whose expiry has been proposed.
     ending: BTreeSet<i64>,
+    /// The leases for which a checkpoint has been proposed.
+    pub(super) checkpointing: BTreeSet<i64>,
 }
 
 impl Deadlines {
     /// Starts or restarts a lease's TTL.
     pub fn begin(&mut self, lease: &Lease, now: u64) {
-        self.remove(lease.id);
-        let end = now.saturating_add((lease.ttl as u64).saturating_mul(SECOND));
-        self.ends.insert(lease.id, end);
-        self.in_order.insert((end, lease.id));
+        self.set(lease.id, lease.ttl, now);
+    }
+
+    fn set(&mut self, id: i64, seconds: i64, now: u64) {
+        self.remove(id);
+        let end = now.saturating_add((seconds as u64).saturating_mul(SECOND));
+        self.ends.insert(id, end);
+        self.in_order.insert((end, id));
     }
 
     /// Removes a lease.
@@ -92,14 +105,14 @@ impl Deadlines {
         ids.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Resets all leases to their full TTL if `term` is a new leadership term.
+    /// Resets all leases to their checkpoint or full TTL if `term` is a new leadership term.
     pub fn lead<'a>(&mut self, term: u64, now: u64, all: impl Iterator<Item = &'a Lease>) {
         if term > self.term {
             *self = Self {
                 term,
                 ..Self::default()
             };
-            all.for_each(|lease| self.begin(lease, now));
+            all.for_each(|lease| self.set(lease.id, replicated_ttl(lease), now));
         }
     }
 
@@ -130,8 +143,18 @@ impl Deadlines {
         LeaseTime {
             granted: lease.ttl,
             left: (end.saturating_sub(now) / SECOND) as i64,
-            is_ending: self.ending.contains(&lease.id),
+            is_pending: self.ending.contains(&lease.id) || self.checkpointing.contains(&lease.id),
+            checkpointed: (lease.remaining > 0).then_some(*lease),
         }
+    }
+}
+
+/// Returns the TTL that a new leader would give to the lease.
+fn replicated_ttl(lease: &Lease) -> i64 {
+    if lease.remaining > 0 {
+        lease.remaining
+    } else {
+        lease.ttl
     }
 }
 
@@ -150,7 +173,7 @@ impl Store {
                 return LeaseTime::default();
             };
             let time = leases.ends.time(&lease, query.time);
-            if request.keeps_alive && !time.is_ending {
+            if request.keeps_alive && !leases.ends.ending.contains(id) {
                 leases.ends.begin(&lease, query.time);
             }
             time
@@ -179,6 +202,32 @@ impl Reader {
         let ids = leases.ends.take_ended(time, max_count).into_iter();
         ids.filter_map(|id| leases.all().get(&id).copied())
             .collect()
+    }
+
+    /// Takes the checkpoints of up to `max_count` leases whose replicated TTL is at least `seconds`
+    /// too long. Their renewals wait until the checkpoints are applied or canceled.
+    pub fn take_checkpoints(&self, time: u64, seconds: i64, max_count: usize) -> Vec<Lease> {
+        let leases = &mut self.shared.write().leases;
+        let due = leases.all().values().filter_map(|lease| {
+            let time = (lease.ttl > seconds).then(|| leases.ends.time(lease, time))?;
+            let remaining = time.left + 1;
+            let is_due = !time.is_pending && replicated_ttl(lease) - remaining >= seconds;
+            is_due.then_some(Lease {
+                remaining,
+                ..*lease
+            })
+        });
+        let due = Vec::from_iter(due.take(max_count));
+        (leases.ends.checkpointing).extend(due.iter().map(|lease| lease.id));
+        due
+    }
+
+    /// Cancels checkpoints that will never be applied.
+    pub fn cancel_checkpoints(&self, checkpoints: &[Lease]) {
+        let pending = &mut self.shared.write().leases.ends.checkpointing;
+        for lease in checkpoints {
+            pending.remove(&lease.id);
+        }
     }
 
     /// Reschedules a lease whose proposed expiry will never be applied.

@@ -70,7 +70,7 @@ impl Leases {
         })
     }
 
-    /// Resets all leases to their full TTL if `term` is a new leadership term.
+    /// Restarts all leases if `term` is a new leadership term.
     pub fn lead(&mut self, term: u64, now: u64) {
         self.ends.lead(term, now, self.all.values());
     }
@@ -84,6 +84,15 @@ impl Leases {
     pub fn add(&mut self, lease: Lease, now: u64) {
         self.ends.begin(&lease, now);
         self.all.insert_mut(lease.id, lease);
+    }
+
+    /// Stores the remaining TTL of `checkpoint`, if its lease still exists.
+    pub fn checkpoint(&mut self, checkpoint: &Lease) {
+        self.ends.checkpointing.remove(&checkpoint.id);
+        let lease = self.all.get_mut(&checkpoint.id);
+        if let Some(lease) = lease.filter(|lease| lease.granted == checkpoint.granted) {
+            lease.remaining = checkpoint.remaining.clamp(0, lease.ttl);
+        }
     }
 
     /// Removes a lease. Its keys stay attached until their deletion is passed to

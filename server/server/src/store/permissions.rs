@@ -279,6 +279,7 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Reje
         Kind::Compact(_)
         | Kind::LeaseGrant(_)
         | Kind::ExpireLease(_)
+        | Kind::CheckpointLeases(_)
         | Kind::Attributes(_)
         | Kind::RaiseRevision(_) => Ok(()),
     }

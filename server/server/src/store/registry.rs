@@ -87,6 +87,7 @@ mod tests {
                     id,
                     ttl,
                     granted: 9,
+                    remaining: 30,
                 },
             )]
             .into_iter()

@@ -361,10 +361,7 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
         assert!(rejected.contains(says), "{rejected}");
     }
     let data_dir = server.flag("--data-dir");
-    assert!(
-        !fs::exists(&data_dir).expect("existence check should succeed")
-            && !fs::exists(data_dir + ".restoring").expect("existence check should succeed")
-    );
+    assert!(!fs::exists(&data_dir).expect("existence check should succeed"));
     for (args, says) in [
         (
             &["archive", "list", &archive.url][..],
@@ -587,7 +584,7 @@ const RESTORE_IF_EMPTY: [&str; 1] = ["--archive-restore-if-empty"];
 #[test]
 fn cluster_is_restored_only_if_all_members_are_empty() {
     let archive = Archive::new();
-    fs::create_dir_all(&archive.url).unwrap();
+    archive.look(&["init"]).unwrap();
     let mut three = Server::three_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
     let all = endpoints(&three);
     archive.put(&all, "old");
@@ -616,21 +613,146 @@ fn cluster_is_restored_only_if_all_members_are_empty() {
 #[test]
 fn empty_member_waits_for_an_unavailable_archive() {
     let archive = Archive::new();
-    fs::create_dir_all(&archive.url).unwrap();
+    archive.look(&["init"]).unwrap();
     let mut server = Server::ours_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
     archive.put(&server.client_url, "value");
     server.kill();
     remove_data(&server);
     let unmounted = format!("{}-unmounted", archive.url);
     fs::rename(&archive.url, &unmounted).unwrap();
+    fs::create_dir(&archive.url).unwrap();
     server.restart();
-    until("a warning", || {
-        server.logged().contains("does not exist; mount it")
-    });
+    until("a warning", || server.logged().contains("has no marker"));
     assert!(server.stop().success());
 
     server.restart();
     fs::rename(&unmounted, &archive.url).unwrap();
     assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nvalue\n");
     assert!(server.stop().success());
+}
+
+#[test]
+fn all_members_of_a_replaced_cluster_reject_writes() {
+    let archive = Archive::new();
+    archive.look(&["init"]).unwrap();
+    let flags = [&archive.flags()[..], &RESTORE_IF_EMPTY].concat();
+    let mut old = Server::three_with(&flags);
+    archive.put(&endpoints(&old), "old");
+    let lease = soon(&old[0].client_url, &["lease", "grant", "600"]);
+    old.iter().for_each(|server| server.pause());
+    let new = Server::three_with(&flags);
+    assert_eq!(soon(&endpoints(&new), &["get", "key"]), "key\nold\n");
+    old.iter().for_each(|server| server.resume());
+    for server in &old {
+        let is_rejected = |args: &[&str]| {
+            let result = ended(&[&["--endpoints", &server.client_url], args].concat());
+            result.is_err_and(|error| error.contains("the cluster is fenced"))
+        };
+        until("the fence", || is_rejected(&["put", "other", "value"]));
+        assert!(is_rejected(&[
+            "lease",
+            "keep-alive",
+            "--once",
+            &after(&lease, "lease ")[..16]
+        ]));
+        assert!(http(server.address(), "/readyz").contains("fenced"));
+        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nold\n");
+    }
+    archive.put(&endpoints(&new), "new");
+    old[0].kill();
+    let recover = ["recover", "--data-dir", &old[0].flag("--data-dir")];
+    let advice = ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+    assert!(
+        advice.contains("was replaced by a restored one"),
+        "{advice}"
+    );
+}
+
+#[test]
+fn restart_reports_no_obstacle_to_a_restore() {
+    let archive = Archive::new();
+    archive.look(&["init"]).unwrap();
+    let mut server =
+        Server::group(&[&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat()]).remove(0);
+    archive.put(&server.client_url, "old");
+    server.kill();
+    server.restart();
+    archive.put(&server.client_url, "new");
+    let metrics = http(server.address(), "/metrics");
+    assert!(
+        metrics.contains("\nlittle_raft_archive_is_restore_blocked 0"),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn writes_before_the_first_snapshot_of_a_restored_cluster_are_restorable() {
+    let archive = Archive::new();
+    let mut server = Server::group(&[&archive.flags()]).remove(0);
+    archive.put(&server.client_url, "old");
+    server.kill();
+    remove_data(&server);
+    archive.restore(&server, &[]).unwrap();
+    let list = archive.look(&["list"]).unwrap();
+    let timeline = &list.rsplit("\ntimeline ").next().unwrap()[..16];
+    // A file in place of the directory makes every snapshot fail.
+    fs::create_dir(format!("{}/{timeline}", archive.url)).unwrap();
+    fs::write(format!("{}/{timeline}/parts", archive.url), "").unwrap();
+    server.restart();
+    soon(&server.client_url, &["put", "key", "new"]);
+    let at = revision(&server.client_url).to_string();
+    until("the write to be archived", || {
+        archive.look(&["get", "key", "--revision", &at]).as_deref() == Ok("key\nnew\n")
+    });
+    until("the failures to be reported", || {
+        soon(&server.client_url, &["endpoint", "status"]).contains("keep failing")
+    });
+}
+
+#[test]
+fn recover_recommends_the_newer_of_survivor_and_archive() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "old");
+    soon(&three[0].client_url, &["get", "key"]);
+    three[0].kill();
+    archive.put(&endpoints(&three[1..]), "new");
+    three[1..].iter_mut().for_each(Server::kill);
+    let is_archive_newer = |server: &Server| {
+        let recover = ["recover", "--data-dir", &server.flag("--data-dir")];
+        let output = ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+        output.contains("The archive is newer")
+    };
+    assert!(is_archive_newer(&three[0]) && !is_archive_newer(&three[1]));
+}
+
+#[test]
+fn offline_commands_as_root_preserve_ownership() {
+    const OWNER: u32 = 65534;
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "value");
+    soon(&three[0].client_url, &["get", "key"]);
+    three.iter_mut().for_each(Server::kill);
+    let server = three.remove(0);
+    let data_dir = server.flag("--data-dir");
+    let parent = std::path::Path::new(&data_dir).parent().unwrap();
+    let mut chown = Command::new("chown");
+    chown
+        .args(["-R", &OWNER.to_string(), &archive.url])
+        .arg(parent);
+    if !chown.output().unwrap().status.success() {
+        return crate::common::skipped::skipped("changing an owner requires root");
+    }
+    let assert_owned = || {
+        let mut find = Command::new("find");
+        find.args([&data_dir, &archive.url, "-user", "root"]);
+        assert_eq!(crate::ctl::text(&find.output().unwrap().stdout), "");
+    };
+    let recover = ["recover", "--accept-data-loss", "--data-dir", &data_dir];
+    ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+    assert_owned();
+    remove_data(&server);
+    archive.restore(&server, &[]).unwrap();
+    assert_owned();
 }

@@ -231,8 +231,19 @@ fn saved() -> (Server, TestDir, String) {
 fn p59_interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();
     let dir = one.flag("--data-dir");
-    let half = format!("{dir}.restoring");
-    fs::rename(&dir, &half).expect("rename should succeed");
+    remove_data(&one);
+    let half = format!("{dir}/restoring/partial");
+    fs::create_dir_all(&half).expect("directory should be created");
+    let (_, _, error) = logged(&[
+        "serve",
+        "--data-dir",
+        &dir,
+        "--listen-client-urls",
+        &one.client_url,
+        "--listen-peer-urls",
+        &one.flag("--listen-peer-urls"),
+    ]);
+    assert!(error.contains("is incomplete"), "{error}");
     let (code, _, error) = restore(&file, &one);
     assert_eq!((code, error), (Some(0), String::new()));
     assert!(!Path::new(&half).exists());

@@ -303,3 +303,29 @@ fn witness_redirects_clients_to_other_members() {
         "{text}"
     );
 }
+
+#[test]
+fn denied_keep_alive_has_an_error_status() {
+    let server = Server::ours_with(&["--bcrypt-cost=4"]);
+    bound::block_on(server.serves());
+    let guest = r#"{"name":"guest","password":"secret"}"#;
+    for (path, body) in [
+        ("/v3/lease/grant", r#"{"ID":7,"TTL":600}"#),
+        ("/v3/kv/put", r#"{"key":"Zm9v","lease":7}"#),
+        ("/v3/auth/user/add", guest),
+        (
+            "/v3/auth/user/add",
+            r#"{"name":"root","password":"secret"}"#,
+        ),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/enable", "{}"),
+    ] {
+        assert_eq!(post(&server, path, body).code, "200", "{path}");
+    }
+    let answer = post(&server, "/v3/auth/authenticate", guest)
+        .next()
+        .unwrap();
+    let header = format!("Authorization: {}\r\n", answer["token"].as_str().unwrap());
+    let denied = post_with(&header, &server, "/v3/lease/keepalive", r#"{"ID":7}"#);
+    assert_eq!(denied.code, "403");
+}

@@ -264,3 +264,36 @@ fn lock_responses_match_etcd() {
 fn election_responses_match_etcd() {
     compare(elections);
 }
+
+#[test]
+fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
+    use crate::common::Server;
+    use crate::ctl::{after, soon, until};
+
+    let flags = [
+        "--feature-gates=LeaseCheckpoint=true",
+        "--lease-checkpoint-interval=3",
+    ];
+    let mut server = Server::ours_with(&flags);
+    let url = server.client_url.clone();
+    let granted = soon(&url, &["lease", "grant", "600"]);
+    let id = &after(&granted, "lease ")[..16];
+    let left = || -> u64 {
+        let text = soon(&url, &["lease", "timetolive", id]);
+        after(&text, "remaining(")
+            .split('s')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    until("several checkpoints", || left() < 585);
+    server.kill();
+    server.restart();
+    assert!(left() <= 590);
+    soon(&url, &["lease", "keep-alive", "--once", id]);
+    server.kill();
+    server.restart();
+    assert!(left() > 590);
+    assert!(!server.logged().contains("has no effect"));
+}

@@ -353,3 +353,34 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
     assert!(rejected.contains("user name is empty"), "{rejected}");
     as_root("--user=root:secret put key x");
 }
+
+#[test]
+fn unsupported_certificate_is_rejected_with_a_remedy() {
+    let folder = TestDir::new();
+    let authority = Authority::new(&folder.0);
+    let (own, client) = (
+        authority.issue_until("own", 2090),
+        authority.issue_until("client", 2090),
+    );
+    // Declare that the certificate is signed with SHA-512. The algorithm is checked first.
+    const ECDSA_WITH: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
+    let pem = pem::parse(std::fs::read(&client.certificate).unwrap()).unwrap();
+    let mut der = pem.into_contents();
+    for end in ECDSA_WITH.len()..der.len() {
+        if der[..end].ends_with(&ECDSA_WITH) {
+            der[end] = 4;
+        }
+    }
+    std::fs::write(
+        &client.certificate,
+        pem::encode(&pem::Pem::new("CERTIFICATE", der)),
+    )
+    .unwrap();
+    let server = server(&own, &authority);
+    until("the remedy", || {
+        put(&server, &authority, Some(&client)).is_err()
+            && server
+                .logged()
+                .contains("SHA-512 are not supported; reissue")
+    });
+}

@@ -92,9 +92,14 @@ impl Gateway {
         let codec = Codec(method.output());
         let mut client = Grpc::new(self.services).max_decoding_message_size(usize::MAX);
         if method.is_server_streaming() {
-            let answers = client.streaming(requests, path, codec).await?.into_inner();
+            let mut answers = client.streaming(requests, path, codec).await?.into_inner();
+            // As in etcd, an error determines the HTTP status if no message precedes it.
+            let first = answers.next().await;
+            let error = first.as_ref().and_then(|answer| answer.as_ref().err());
+            let code = error.map_or(StatusCode::OK, |status| http_status(status.code()));
+            let answers = stream::iter(first).chain(answers);
             let lines = answers.map(|answer| Ok::<_, Infallible>(line(answer)));
-            return Ok(page(StatusCode::OK, Body::from_stream(lines)));
+            return Ok(page(code, Body::from_stream(lines)));
         }
         let answer = client.client_streaming(requests, path, codec).await?;
         let (_, message, extensions) = answer.into_parts();

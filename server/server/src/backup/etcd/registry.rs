@@ -17,8 +17,8 @@ const REVISION: &[u8] = b"authRevision";
 /// The entries of a bucket, sorted by key.
 pub type Bucket = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A lease as stored by etcd. The remaining TTL is omitted, because a new leader resets every lease
-/// to its full TTL.
+/// A lease as stored by etcd. The remaining TTL is omitted, so a migration resets every lease to
+/// its full TTL.
 #[derive(Clone, PartialEq, Message)]
 struct StoredLease {
     #[prost(int64, tag = "1")]
@@ -90,7 +90,15 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
         .filter(is_sound)
         .ok_or_else(|| corrupt("invalid lease record"))?;
     let granted = 0;
-    Ok((id, Lease { id, ttl, granted }))
+    Ok((
+        id,
+        Lease {
+            id,
+            ttl,
+            granted,
+            remaining: 0,
+        },
+    ))
 }
 
 fn user(entry: Entry) -> io::Result<User> {

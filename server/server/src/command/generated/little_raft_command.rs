@@ -9,7 +9,7 @@ pub struct Command {
     pub caller: ::core::option::Option<Caller>,
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 8, 9, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 8, 9, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -59,6 +59,8 @@ pub mod command {
         RevokePermission(
             ::little_raft_api::etcdserverpb::AuthRoleRevokePermissionRequest,
         ),
+        #[prost(message, tag = "25")]
+        CheckpointLeases(super::CheckpointLeases),
     }
 }
 /// A user, and the auth revision at which the proposer authenticated that user.
@@ -125,6 +127,12 @@ pub struct ExpireLease {
     #[prost(uint64, tag = "2")]
     pub granted: u64,
 }
+/// Sets or clears the remaining TTL of each lease that still has the same ID and grant time.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckpointLeases {
+    #[prost(message, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<Lease>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lease {
     #[prost(int64, tag = "1")]
@@ -135,6 +143,9 @@ pub struct Lease {
     /// The timestamp of the entry that granted the lease, in nanoseconds since the Unix epoch.
     #[prost(uint64, tag = "4")]
     pub granted: u64,
+    /// The TTL in seconds that remained at the last checkpoint, or 0 if there is none.
+    #[prost(int64, tag = "5")]
+    pub remaining: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct User {

@@ -1,5 +1,9 @@
 //! Finds message boundaries in a request body.
 
+use std::io::Read;
+
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
 use tonic::Status;
 
 use crate::status::{message_too_large, rejected};
@@ -14,6 +18,8 @@ const TEXT_FACTOR: usize = 2;
 /// The framing of the messages in a body.
 pub(crate) enum Framing {
     Grpc,
+    /// gRPC messages that may be compressed.
+    GrpcGzip,
     /// Concatenated JSON objects.
     Json(Json),
 }
@@ -27,9 +33,30 @@ impl Framing {
     /// Returns an etcd-compatible status if the message exceeds `max_bytes`.
     pub fn find_end(&mut self, bytes: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
         match self {
-            Self::Grpc => grpc_end(bytes, max_bytes),
+            Self::Grpc | Self::GrpcGzip => grpc_end(bytes, max_bytes),
             Self::Json(json) => json.find_end(bytes, TEXT_FACTOR * max_bytes),
         }
+    }
+
+    /// Decompresses a complete message if necessary, so that all later limits apply to its real
+    /// size.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the message is corrupt, or the result would exceed `max_bytes`.
+    pub fn decompress(&self, message: Bytes, max_bytes: usize) -> Result<Bytes, Status> {
+        if !matches!((self, message.first()), (Self::GrpcGzip, Some(1))) {
+            return Ok(message);
+        }
+        let mut plain = vec![0; GRPC_HEADER_BYTES];
+        let decoder = MultiGzDecoder::new(&message[GRPC_HEADER_BYTES..]);
+        let length = (decoder.take(max_bytes as u64 + 1).read_to_end(&mut plain))
+            .map_err(|error| Status::internal(format!("cannot decompress the message: {error}")))?;
+        if length > max_bytes {
+            return Err(message_too_large(length, max_bytes));
+        }
+        plain[1..GRPC_HEADER_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
+        Ok(plain.into())
     }
 }
 

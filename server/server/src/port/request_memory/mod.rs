@@ -228,7 +228,9 @@ impl Messages {
             {
                 let mut buffer = lock(&self.call.buffer);
                 if let Some(length) = self.framing.find_end(&buffer.bytes, max_bytes)? {
-                    return Ok(Some(buffer.take(length)));
+                    let message = buffer.take(length);
+                    drop(buffer);
+                    return self.framing.decompress(message, max_bytes).map(Some);
                 }
                 if let Some(end) = buffer.end.clone() {
                     let length = buffer.bytes.len();

@@ -109,3 +109,26 @@ async fn unauthenticated_requests_have_tight_limits() {
         assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));
     }
 }
+
+#[tokio::test]
+async fn compressed_messages_are_limited_by_their_real_size() {
+    use std::io::Write;
+
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
+    let compressed = |length| {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&vec![7; length]).unwrap();
+        let body = encoder.finish().unwrap();
+        Bytes::from([&[1], &header(body.len())[1..], &body].concat())
+    };
+    let (memory, login) = (RequestBudget::new(1000), user().await);
+    let parts = vec![header(0), compressed(1000), compressed(1001)];
+    let mut messages = call(&memory, &login, Framing::GrpcGzip, parts).await;
+    for length in [0, 1000] {
+        let expected = [&header(length)[..], &vec![7; length]].concat();
+        assert_eq!(messages.next().await.unwrap().unwrap(), expected);
+    }
+    assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));
+}

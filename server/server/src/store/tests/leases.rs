@@ -4,7 +4,7 @@ use little_raft::cluster::ReplicaId;
 use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;
-use crate::command::{ExpireLease, RaiseRevision};
+use crate::command::{CheckpointLeases, ExpireLease, Lease, RaiseRevision};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -85,7 +85,7 @@ fn lease_expires_without_keep_alive() {
         let ended = reader.take_ended_leases(28 * SECOND, 9);
         assert_eq!(ended.iter().map(|lease| lease.id).collect::<Vec<_>>(), [7]);
         assert_eq!(reader.next_lease_end(), None);
-        assert!(send_request(&driven.store, (2, 28), 7, true).is_ending);
+        assert!(send_request(&driven.store, (2, 28), 7, true).is_pending);
         reader.reschedule_lease(7);
     }
     let revision = reader.revision();
@@ -204,4 +204,27 @@ fn digest_depends_on_leases() {
     for (at, digest) in digests.iter().enumerate() {
         assert!(!digests[..at].contains(digest), "{at}");
     }
+}
+
+#[test]
+fn checkpoint_outlives_the_leader_and_delays_renewals() {
+    let mut driven = TestStore::in_memory();
+    let reader = driven.reader();
+    driven.apply(grant(7, 600)).unwrap();
+    reader.lead_leases(2, 0);
+    assert_eq!(reader.take_checkpoints(299 * SECOND, 300, 10), []);
+    let leases = reader.take_checkpoints(310 * SECOND, 300, 10);
+    assert!(send_request(&driven.store, (2, 310), 7, true).is_pending);
+    let checkpoint = |leases| Kind::CheckpointLeases(CheckpointLeases { leases });
+    driven.apply(checkpoint(leases)).unwrap();
+
+    let time = send_request(&driven.store, (3, 400), 7, true);
+    assert_eq!((time.left, time.is_pending), (291, false));
+    let cleared = Lease {
+        remaining: 0,
+        ..time.checkpointed.unwrap()
+    };
+    driven.apply(checkpoint(vec![cleared])).unwrap();
+    let time = send_request(&driven.store, (4, 500), 7, true);
+    assert_eq!((time.left, time.checkpointed), (600, None));
 }

@@ -195,7 +195,8 @@ impl Leadership {
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
         let increase = step.raft.election_timeout() - step.raft.config().timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
-        let has_answered = |peer: &Peer| peer.received_at + limit + peer.transfer.min(4 * limit) >= now;
+        let has_answered =
+            |peer: &Peer| peer.received_at + limit + peer.transfer.min(4 * limit) >= now;
         let is_in_contact = |id| id == step.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 /// The full size of the reserve file. On a small disk, the file is limited to an eighth of the
-/// disk.
+/// disk. Documented in `docs/how-to/run-server.md`.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// The reserve file shrinks when the free disk space falls below this number of bytes.
-const FREE_BYTES_MIN: u64 = 2 << 20;
+pub const FREE_BYTES_MIN: u64 = 2 << 20;
 /// The amount of disk space that is free after the reserve file shrinks. The file also leaves at
 /// least this amount free when it grows.
 const FREE_BYTES_TARGET: u64 = 2 * FREE_BYTES_MIN;
@@ -25,28 +25,35 @@ const RESTART_RESERVE_BYTES: u64 = 1 << 20;
 const STARTUP_BYTES: u64 = 128 << 10;
 
 /// The reserve in one data directory.
-pub(super) struct Reserve {
+#[derive(Debug)]
+pub struct Reserve {
     dir: PathBuf,
     path: PathBuf,
 }
 
 /// A measurement of the disk, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Usage {
-    free: u64,
+pub struct Usage {
+    /// The free space, which excludes the reserve.
+    pub free: u64,
     /// The current size of the reserve.
-    pub(super) reserved: u64,
+    pub reserved: u64,
     /// The size of a complete reserve.
     complete: u64,
 }
 
 impl Reserve {
-    pub(super) fn new(dir: &Path) -> Self {
+    /// Returns the reserve in `dir`, without creating its file.
+    pub fn new(dir: &Path) -> Self {
         let (dir, path) = (dir.to_owned(), dir.join("reserve"));
         Self { dir, path }
     }
 
-    pub(super) fn usage(&self) -> io::Result<Usage> {
+    /// Measures the disk.
+    ///
+    /// # Errors
+    /// Returns an error if the directory is missing or unreadable.
+    pub fn usage(&self) -> io::Result<Usage> {
         let disk = statvfs(&self.dir)?;
         let reserved = match fs::metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
@@ -59,7 +66,11 @@ impl Reserve {
         })
     }
 
-    pub(super) fn resize(&self, bytes: u64) -> io::Result<()> {
+    /// Creates, grows or shrinks the file.
+    ///
+    /// # Errors
+    /// Returns an error if the space cannot be allocated.
+    pub fn resize(&self, bytes: u64) -> io::Result<()> {
         let mut options = File::options();
         options.write(true).create(true).truncate(false);
         let file = options.mode(0o600).open(&self.path)?;
@@ -73,7 +84,7 @@ impl Reserve {
 
 impl Usage {
     /// Returns whether the disk is too full to hold both new data and a full-size reserve file.
-    pub(super) fn is_full(self, was_full: bool) -> bool {
+    pub fn is_full(self, was_full: bool) -> bool {
         // Two thresholds keep the result from flapping.
         let margin = if was_full {
             FREE_BYTES_TARGET
@@ -84,7 +95,7 @@ impl Usage {
     }
 
     /// Returns the size that the reserve should have in a running replica.
-    pub(super) fn target(self) -> u64 {
+    pub fn target(self) -> u64 {
         let available = (self.free + self.reserved).saturating_sub(FREE_BYTES_TARGET);
         if available >= self.complete || self.free < FREE_BYTES_MIN {
             available.min(self.complete).max(self.minimum())
@@ -94,12 +105,12 @@ impl Usage {
     }
 
     /// Returns the minimum size to which a running replica may shrink the reserve file.
-    pub(super) fn minimum(self) -> u64 {
+    pub fn minimum(self) -> u64 {
         self.reserved.min(RESTART_RESERVE_BYTES)
     }
 
     /// Returns the size of the reserve that leaves enough space for a startup.
-    pub(super) fn startup_target(self) -> u64 {
+    pub fn startup_target(self) -> u64 {
         let missing = STARTUP_BYTES.saturating_sub(self.free);
         self.target().min(self.reserved.saturating_sub(missing))
     }

@@ -1,0 +1,135 @@
+//! The handle to an archive, and its options.
+
+use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
+
+use object_store::ObjectStore;
+
+use crate::bucket::Bucket;
+use crate::error::ArchiveError;
+use crate::names::{SnapshotName, TimelineId};
+use crate::request::Timeouts;
+use crate::seal::Key;
+use crate::url;
+
+/// A handle to an archive in an object store. It is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Archive {
+    pub(crate) bucket: Bucket,
+    /// The timeline to which lookups are restricted.
+    pub(crate) only: Option<TimelineId>,
+    /// If set, lookups only consider the timelines of this cluster.
+    pub(crate) cluster: Option<u64>,
+    /// An exclusive upper bound on the snapshots that a replay may use.
+    pub(crate) before: Option<SnapshotName>,
+    /// The time from which a replay to the newest state starts.
+    pub(crate) since: Option<SystemTime>,
+    /// The wall clock, which tests replace.
+    pub(crate) wall: fn() -> SystemTime,
+    pub(crate) mode: RestoreMode,
+    /// How this replica would be restored, if it uses [`restore_if_empty`](Self::restore_if_empty).
+    pub(crate) enrollment: Arc<OnceLock<Enrollment>>,
+}
+
+/// How a restore creates its timeline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RestoreMode {
+    Manual,
+    /// The timeline is not recorded.
+    ReadOnly,
+    /// All members have agreed to restore the source up to `segment` into the timeline `id`.
+    Automatic {
+        id: TimelineId,
+        segment: u64,
+    },
+}
+
+/// The configuration of a replica that is restored on an empty start.
+#[derive(Clone, Debug)]
+pub(crate) enum Enrollment {
+    /// The replica is one of this many initial members.
+    Initial { members: usize, token: String },
+    /// The replica would try to join a running cluster.
+    Joiner,
+}
+
+impl Archive {
+    /// Opens the archive at `url`, which is `s3://bucket/prefix`, `gs://bucket/prefix`,
+    /// `az://container/prefix` or a directory. This does not contact the store.
+    ///
+    /// Credentials and the endpoint are read from the standard environment variables, such as
+    /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and `AWS_ENDPOINT_URL`.
+    ///
+    /// # Errors
+    /// Returns an error if the URL or an environment variable is invalid.
+    pub fn open(url: &str) -> Result<Self, ArchiveError> {
+        let (store, directory) = url::store(url)?;
+        let mut bucket = Bucket::new(store, url, directory.clone())?;
+        if directory.is_none() {
+            bucket.timeouts = Timeouts::HTTP;
+        }
+        Ok(Self::whole(bucket))
+    }
+
+    /// Opens an archive at the root of a custom object store, which must support conditional writes
+    /// (create if absent).
+    ///
+    /// # Errors
+    /// Returns an error if a thread cannot be spawned.
+    pub fn in_store(store: Arc<dyn ObjectStore>) -> Result<Self, ArchiveError> {
+        let name = store.to_string();
+        Bucket::new(store, &name, None).map(Self::whole)
+    }
+
+    fn whole(bucket: Bucket) -> Self {
+        Self {
+            bucket,
+            only: None,
+            cluster: None,
+            before: None,
+            since: None,
+            wall: SystemTime::now,
+            mode: RestoreMode::Manual,
+            enrollment: Arc::default(),
+        }
+    }
+
+    /// Returns a handle whose requests are not retried, and can be canceled separately.
+    pub(crate) fn child(&self) -> Self {
+        Self {
+            bucket: self.bucket.child(),
+            ..self.clone()
+        }
+    }
+
+    /// Encrypts all objects with `key`. Encryption cannot be enabled or disabled for an existing
+    /// archive, and its key cannot be changed.
+    pub fn with_key(mut self, key: Key) -> Self {
+        self.bucket.key = Some(key);
+        self
+    }
+
+    /// Restricts lookups to one timeline. This is required if more than one timeline matches a
+    /// recovery target.
+    pub fn in_timeline(mut self, id: TimelineId) -> Self {
+        self.only = Some(id);
+        self
+    }
+
+    /// Restricts lookups to the timelines of one cluster. If that cluster was created by a restore
+    /// and the target is earlier than the restore, the timelines of the source cluster are used
+    /// instead.
+    pub fn of_cluster(mut self, id: u64) -> Self {
+        self.cluster = Some(id);
+        self
+    }
+
+    /// Makes a replay to the [newest](RecoveryTarget::Newest) state start from a snapshot taken
+    /// before `time`. If the archive has a gap after that snapshot, the replay starts from the
+    /// first snapshot after the last gap instead. The state machine observes all commands after the
+    /// chosen snapshot.
+    pub fn since(mut self, time: SystemTime) -> Self {
+        self.since = Some(time);
+        self
+    }
+}

@@ -1,0 +1,105 @@
+//! The listing of an archive.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::SystemTime;
+
+use crate::names::TimelineId;
+use crate::time::Utc;
+
+/// All timelines of an archive, oldest first. Its `Display` output is a human-readable listing.
+#[derive(Clone, Debug)]
+pub struct Contents(pub Vec<TimelineSummary>);
+
+/// A summary of one timeline.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TimelineSummary {
+    /// The id of the timeline.
+    pub id: TimelineId,
+    /// The id of the cluster that writes the timeline.
+    pub cluster: u64,
+    /// The timeline and point in time from which this timeline was restored, if any.
+    pub origin: Option<(TimelineId, SystemTime)>,
+    /// The restorable time ranges, oldest first. Consecutive ranges are separated by a gap.
+    pub spans: Vec<Span>,
+    /// Whether the last range is also followed by a gap.
+    pub ends_with_gap: bool,
+    /// The leader's wall-clock times before and after each clock jump.
+    pub clock_jumps: Vec<(SystemTime, SystemTime)>,
+    /// The number of snapshots.
+    pub snapshots: usize,
+    /// The total size of the timeline's objects, in bytes.
+    pub bytes: u64,
+}
+
+/// A time range in which any point can be restored.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Span {
+    /// The first and last restorable times, according to the leader's wall clock.
+    pub time_range: RangeInclusive<SystemTime>,
+    /// The revisions at these times. They are 0 for a state machine without revisions.
+    pub revisions: RangeInclusive<u64>,
+}
+
+impl fmt::Display for Contents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|overview| overview.fmt(f))
+    }
+}
+
+impl fmt::Display for TimelineSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            id,
+            cluster,
+            snapshots,
+            ..
+        } = self;
+        let (size, s) = (
+            self.bytes as f64 / 1e6,
+            if *snapshots == 1 { "" } else { "s" },
+        );
+        writeln!(
+            f,
+            "timeline {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
+        )?;
+        if let Some((timeline, time)) = self.origin {
+            writeln!(f, "  restored from timeline {timeline} at {}", Utc(time))?;
+        }
+        if self.spans.is_empty() {
+            writeln!(
+                f,
+                "  nothing to restore: no snapshot has been archived yet, or all have expired"
+            )?;
+        }
+        for (
+            at,
+            Span {
+                time_range,
+                revisions,
+            },
+        ) in self.spans.iter().enumerate()
+        {
+            write!(
+                f,
+                "  from {} to {}",
+                Utc(Utc::after(*time_range.start()).0.min(*time_range.end())),
+                Utc(*time_range.end())
+            )?;
+            match (revisions.start(), revisions.end()) {
+                (_, 0) => writeln!(f)?,
+                (first, last) => writeln!(f, ", revisions {first} to {last}")?,
+            }
+            if self.ends_with_gap || at + 1 < self.spans.len() {
+                writeln!(f, "  GAP: the following period was not archived")?;
+            }
+        }
+        for &(from, to) in &self.clock_jumps {
+            let (from, to) = (Utc(from), Utc(to));
+            writeln!(f, "  the leader's clock jumped from {from} to {to}")?;
+        }
+        Ok(())
+    }
+}
