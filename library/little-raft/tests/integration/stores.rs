@@ -329,6 +329,19 @@ fn interrupted_import_of_an_idle_replica_is_repeated() {
 }
 
 #[test]
+fn first_command_of_an_added_replica_has_a_known_outcome() {
+    let hosts = Hosts::new();
+    let open = |dir: &Path| Store::open(dir, Mode::PerCommand);
+    let first = start(hosts.builder(1).import(), Mode::PerCommand).unwrap();
+    for id in 2..6 {
+        let added = hosts.idle(id).import().start_durable(open).unwrap();
+        outcome(first.change_members(MemberChange::new().add_learner(id, id.to_string()))).unwrap();
+        let added = await_start(added).unwrap();
+        assert_eq!(outcome(added.propose(1)), Ok(id - 1));
+    }
+}
+
+#[test]
 fn wiped_importer_without_a_member_file_rejoins() {
     let hosts = Hosts::new();
     let [first, _second, _third] = hosts.imported();
