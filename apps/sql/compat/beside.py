@@ -1,12 +1,14 @@
 """Sends the same requests to the replicas and to sqld, the libSQL server. All responses must be
-equal.
+equal. Then migrates sqld's database with the command of the migration guide.
 """
 
 import json
+import re
 import subprocess
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 from clients import Database, ask
 
@@ -120,10 +122,33 @@ def without_own(answer):
     return {name: field for name, field in answer.items() if name not in OWN}
 
 
+# The deletion leaves a gap in the row IDs, to which the full-text index refers.
+FRUITS = [
+    "CREATE TABLE fruits (name)",
+    "INSERT INTO fruits VALUES ('apple'), ('banana'), ('cherry')",
+    "DELETE FROM fruits WHERE name = 'apple'",
+    "CREATE VIRTUAL TABLE search USING fts5(name, content=fruits)",
+    "INSERT INTO search (search) VALUES ('rebuild')",
+]
+
+
+def execute(port, path, sql):
+    _, _, answer = post(port, path, [{"type": "execute", "stmt": {"sql": sql}}])
+    return answer["results"][0]["response"]["result"]["rows"]
+
+
+def migrate(three):
+    guide = Path("../docs/how-to/migrate-to-sql.md").read_text()
+    commands = [re.search(pattern, guide, re.M)[0] for pattern in ["^curl -X POST.*", "^sqlite3 data.sqld.*"]]
+    subprocess.run(["bash", "-ec", "\n".join([f"SQL=http://127.0.0.1:{three.port}", *commands])], cwd=three.dir.name, check=True)
+    rows = execute(three.port, "/dev/shop/v2/pipeline", "SELECT name FROM search('banana')")
+    assert rows == [[{"type": "text", "value": "banana"}]], rows
+
+
 def main():
     with Database(11580) as three:
         ask(three.url, "SELECT 1")
-        command = [SQLD, "--db-path", f"{three.dir.name}/sqld", "--http-listen-addr", f"127.0.0.1:{PORT}"]
+        command = [SQLD, "--db-path", f"{three.dir.name}/data.sqld", "--http-listen-addr", f"127.0.0.1:{PORT}"]
         sqld = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             ask(f"http://127.0.0.1:{PORT}", "SELECT 1")
@@ -132,9 +157,12 @@ def main():
                 path = "/v3/pipeline" if "autocommit" in str(requests) else "/v2/pipeline"
                 ours, theirs = post(three.port + number % 3, path, requests), post(PORT, path, requests)
                 assert ours == theirs, f"{requests}\nours:   {ours}\ntheirs: {theirs}"
+            for sql in FRUITS:
+                execute(PORT, "/v2/pipeline", sql)
         finally:
             sqld.kill()
             sqld.wait()
+        migrate(three)
         print(f"{len(SCRIPT)} requests got the same responses as from sqld")
 
 

@@ -1,7 +1,6 @@
 //! Errors with the codes that libSQL clients expect.
 
 use std::io;
-use std::sync::Arc;
 
 use apps_common::DiskFull;
 use little_raft::error::ProposeError;
@@ -9,7 +8,6 @@ use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;
 
-use crate::files::open::OpenFile;
 use crate::files::pages::PagesError;
 
 /// The error of a failed request.
@@ -71,16 +69,6 @@ impl Failure {
         self.code == "SQLITE_CORRUPT"
     }
 
-    /// Verifies the file if this failure suggests corruption, and returns the verification error if
-    /// verification fails. `SQLITE_CORRUPT` alone does not prove that this replica's file is
-    /// corrupt, because the file may already have been malformed when it was uploaded.
-    pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
-        match self.is_corrupt().then(|| file.verify()) {
-            Some(Err(corruption)) if corruption.is_corruption() => corruption.into(),
-            _ => self,
-        }
-    }
-
     /// Creates the failure for a transaction that the server rolled back.
     pub fn write_permit_lost() -> Self {
         Self::busy(
@@ -105,6 +93,7 @@ impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::DiskFull => Self::new("SQLITE_FULL", error.to_string()),
+            ProposeError::Fenced => Self::new("SQLITE_READONLY", error.to_string()),
             ProposeError::Unknown(_) => Self::unknown(error),
             ProposeError::TooLarge { .. } => Self::new("SQLITE_TOOBIG", error.to_string()),
             _ => Self::no_leader(error),

@@ -10,10 +10,12 @@ mod point_in_time;
 mod service;
 mod state;
 mod statements;
+mod sync;
 
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
@@ -22,8 +24,8 @@ use apps_common::{
 use clap::Parser;
 use tokio::runtime;
 
-use crate::http::{Api, ApiOptions, connections};
-use crate::point_in_time::ExportOptions;
+use crate::http::{Api, ApiOptions, connections, policy};
+use crate::point_in_time::export::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
 use crate::statements::streams::WRITE_IDLE_TIMEOUT;
@@ -72,7 +74,8 @@ struct ServeOptions {
     #[command(flatten)]
     web: WebOptions,
     /// File with the operator token, which grants access to all databases and the management API.
-    /// Clients pass it as `authToken`. All replicas need the same token
+    /// Clients pass it as `authToken`. All replicas need the same token. To rotate it, list
+    /// several, one per line
     #[arg(long, help_heading = "Client API")]
     token_file: Option<PathBuf>,
     /// Route requests for the host NAME.DOMAIN to the database NAME
@@ -90,7 +93,7 @@ fn main() -> ExitCode {
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
         Options::Skip(options) => options.run(),
-        Options::Archive(command) => command.run(),
+        Options::Archive(command) => command.run::<Machine>(),
         Options::Restore(options) => options.run::<Machine>(),
         Options::Export(options) => options.run(),
     })
@@ -100,19 +103,15 @@ fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let mut runtime = runtime::Builder::new_multi_thread();
     runtime.thread_stack_size(STACK_BYTES);
     let runtime = runtime.max_blocking_threads(THREADS).enable_all().build()?;
-    runtime.block_on(listen(options))
+    let result = runtime.block_on(listen(options));
+    // Do not wait for running statements.
+    runtime.shutdown_background();
+    result
 }
 
 async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
-    let token = match &options.token_file {
-        Some(path) => {
-            let token = std::fs::read_to_string(path);
-            let token =
-                token.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            Some(token.trim().into())
-        }
-        None => None,
-    };
+    let tokens = options.token_file.as_deref().map(read_tokens);
+    let tokens = tokens.transpose()?.unwrap_or_default();
     let peer_tls = &options.replica.peer_tls;
     let tls = Acceptor::new(&options.replica.tls)?.with_peers(peer_tls);
     let listener = bind(&options.replica.listen).await?;
@@ -122,7 +121,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
-    let (has_auth, domain) = (token.is_some(), options.domain.clone());
+    let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(
         domain
@@ -130,12 +129,28 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
             .flat_map(|name| [name.clone(), format!("*.{name}")]),
     );
     let api_options = ApiOptions {
-        token,
+        tokens,
         domain,
         connector: peer_tls.connector(),
         write_idle_timeout: options.write_idle_timeout.into(),
     };
     let api = Api::new(service, api_options);
     api.start_peer_tasks(address.port());
-    connections::serve(port, tls, web.guard(api.pages(), address, has_auth)).await
+    let pages = web.guard(Arc::clone(&api).pages(), address, has_auth);
+    tokio::select! {
+        served = connections::serve(port, tls, pages) => served,
+        error = policy::missing_token(api) => Err(error.into()),
+    }
+}
+
+fn read_tokens(path: &Path) -> Result<Vec<String>, String> {
+    let shown = path.display();
+    let text = std::fs::read_to_string(path);
+    let text = text.map_err(|error| format!("cannot read {shown}: {error}"))?;
+    let tokens = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let tokens = Vec::from_iter(tokens.map(str::to_owned));
+    if tokens.is_empty() {
+        return Err(format!("{shown} contains no token"));
+    }
+    Ok(tokens)
 }

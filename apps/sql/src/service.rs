@@ -18,13 +18,14 @@ use crate::files::database::Database;
 use crate::files::directory::{CATALOG, DATABASES};
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::Page;
-use crate::files::write_queue::{WritePermit, lock};
+use crate::files::write_queue::WritePermit;
 use crate::state::catalog::Record;
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::factory::Factory;
 use crate::state::machine::{LocalState, Machine, Shared};
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
+use crate::sync::lock;
 
 /// The maximum number of pages per log entry (4 MB).
 const PAGES_MAX: usize = 1_000;

@@ -13,7 +13,7 @@ use crate::files::new_file::NewFile;
 use crate::files::open::{ChangedPages, OpenFile};
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// A copy is considered ready when no more than this number of changed pages remain. Copying these
 /// pages takes a few milliseconds.

@@ -4,21 +4,24 @@
 //! Corruption affects only the database whose file is corrupt. Changes to that database are skipped
 //! until the file is replaced with a copy from another replica.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use crate::files::copy::RunningCopy;
-use crate::files::databases::Env;
+use crate::files::gate::Gate;
 use crate::files::new_file::NewFile;
 use crate::files::open::{OpenFile, open_plain};
 use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::view::View;
 use crate::files::wal;
-use crate::files::write_queue::lock;
-use crate::statements::ClientQueues;
+use crate::statements::queues::ClientQueues;
+use crate::sync::lock;
 
 /// The maximum number of pages (256 MB) that may change during a repair. If more pages change, the
 /// repair restarts.
@@ -426,4 +429,50 @@ fn record_missed(
     }
     *missed = Some(kept);
     Ok(())
+}
+
+/// The state that all databases of a replica share.
+pub struct Env {
+    /// The replica's directory.
+    pub directory: PathBuf,
+    /// Guards access to the files.
+    pub gate: Arc<Gate>,
+    /// The number of times that the state machine has started to use a newly opened file.
+    pub activations: AtomicU64,
+    pub(super) on_corruption: Arc<Notify>,
+    pub(super) open: Mutex<VecDeque<Weak<Database>>>,
+    pub(super) open_max: usize,
+}
+
+impl Env {
+    /// Creates the handle for a database file.
+    pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
+        let (gate, on_corruption) = (Arc::clone(&self.gate), Arc::clone(&self.on_corruption));
+        Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
+    }
+
+    /// Registers an open database. Excess databases are normally closed by the background thread,
+    /// because closing requires fsyncs. This method closes them only if that thread cannot keep up.
+    pub fn has_opened(&self, database: &Arc<Database>) {
+        lock(&self.open).push_back(Arc::downgrade(database));
+        self.close_excess(self.open_max + self.open_max / 4);
+    }
+
+    /// Closes databases until at most `count` are open, using the second-chance algorithm.
+    pub(super) fn close_excess(&self, count: usize) {
+        let attempts = 2 * lock(&self.open).len();
+        for _ in 0..attempts {
+            let mut open = lock(&self.open);
+            let Some(oldest) = (open.len() > count).then(|| open.pop_front()).flatten() else {
+                return;
+            };
+            drop(open);
+            if oldest
+                .upgrade()
+                .is_some_and(|database| !database.close_if_idle())
+            {
+                lock(&self.open).push_back(oldest);
+            }
+        }
+    }
 }

@@ -1,23 +1,21 @@
 //! All databases of this replica. Only recently used databases stay open, so an idle database uses
 //! no resources other than its file.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use rustix::process::{Resource, getrlimit};
-use tokio::sync::Notify;
 
-use crate::files::database::Database;
+use crate::files::database::{Database, Env};
 use crate::files::directory::{DATABASES, files_with_prefix};
 use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
-use crate::files::stored::{FileName, StoredFile};
-use crate::files::write_queue::lock;
+use crate::files::stored::FileName;
+use crate::sync::lock;
 
 /// The maximum number of open databases, if the file descriptor limit allows it.
 const OPEN_MAX: u64 = 512;
@@ -40,19 +38,6 @@ const PAUSE_FACTOR: u32 = 9;
 pub struct Databases {
     all: Mutex<BTreeMap<u64, Arc<Database>>>,
     common: Arc<Env>,
-}
-
-/// The state that all databases of a replica share.
-pub struct Env {
-    /// The replica's directory.
-    pub directory: PathBuf,
-    /// Guards access to the files.
-    pub gate: Arc<Gate>,
-    /// The number of times that the state machine has started to use a newly opened file.
-    pub activations: AtomicU64,
-    on_corruption: Arc<Notify>,
-    open: Mutex<VecDeque<Weak<Database>>>,
-    open_max: usize,
 }
 
 impl Databases {
@@ -221,38 +206,5 @@ fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     match verified {
         Err(PagesError::Corrupt(_) | PagesError::Closed) => Ok(()),
         other => other,
-    }
-}
-
-impl Env {
-    /// Creates the handle for a database file.
-    pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
-        let (gate, on_corruption) = (Arc::clone(&self.gate), Arc::clone(&self.on_corruption));
-        Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
-    }
-
-    /// Registers an open database. Excess databases are normally closed by the background thread,
-    /// because closing requires fsyncs. This method closes them only if that thread cannot keep up.
-    pub fn has_opened(&self, database: &Arc<Database>) {
-        lock(&self.open).push_back(Arc::downgrade(database));
-        self.close_excess(self.open_max + self.open_max / 4);
-    }
-
-    /// Closes databases until at most `count` are open, using the second-chance algorithm.
-    fn close_excess(&self, count: usize) {
-        let attempts = 2 * lock(&self.open).len();
-        for _ in 0..attempts {
-            let mut open = lock(&self.open);
-            let Some(oldest) = (open.len() > count).then(|| open.pop_front()).flatten() else {
-                return;
-            };
-            drop(open);
-            if oldest
-                .upgrade()
-                .is_some_and(|database| !database.close_if_idle())
-            {
-                lock(&self.open).push_back(oldest);
-            }
-        }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::files::pages::PagesError;
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// Grants permits to access the database files, until the gate is closed.
 #[derive(Default)]

@@ -3,7 +3,8 @@
 
 use std::ops::Range;
 
-use crate::files::pages::PAGE_BYTES;
+/// The page size in bytes.
+pub const PAGE_BYTES: usize = 4096;
 
 /// The length of the header.
 pub const HEADER_BYTES: usize = 100;

@@ -17,6 +17,7 @@ pub mod pages;
 pub mod platform;
 mod preimages;
 pub mod stored;
+mod verify;
 pub mod view;
 mod wal;
 #[cfg(test)]

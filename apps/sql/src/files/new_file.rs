@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 
 use crate::files::directory::{create_temp_file, sync_dir};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// The number of bytes written between syncs. The file is synced incrementally because one large
 /// sync would delay the syncs of the Raft log.

@@ -10,7 +10,6 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Instant;
 
 use rusqlite::Connection;
 
@@ -20,10 +19,11 @@ use crate::files::header::{self, HEADER_BYTES};
 use crate::files::pages::{self, Page, PagesError, Stamp, checksum_with, count, numbers, write};
 use crate::files::preimages::Preimages;
 use crate::files::stored::StoredFile;
-use crate::files::view::View;
 use crate::files::wal;
-use crate::files::write_queue::{WriteQueue, lock};
-use crate::statements::pool::Pool;
+use crate::files::write_queue::WriteQueue;
+use crate::statements::client::Client;
+use crate::statements::pool::{Pool, Role};
+use crate::sync::lock;
 
 /// The numbers of the pages that have changed since the set was last drained.
 pub type ChangedPages = Mutex<BTreeSet<u32>>;
@@ -71,6 +71,15 @@ struct LockedState {
 }
 
 impl OpenFile {
+    /// Returns a client connection with the latest schema.
+    ///
+    /// # Errors
+    /// Returns an error if a SQLite operation fails.
+    pub fn connect(&self, role: Role) -> rusqlite::Result<Client> {
+        self.pool
+            .take(&self.stored.path, self.schema_version(), role)
+    }
+
     /// Opens the file, reading only its first page.
     ///
     /// # Errors
@@ -125,30 +134,6 @@ impl OpenFile {
         }
         wal::enforce_limit(path, count, |age| self.pool.abort_readers(age));
         Ok(!wal::is_overfull(path, count)?)
-    }
-
-    /// Verifies all pages against the database checksum, without blocking changes.
-    ///
-    /// # Errors
-    /// Returns an error if the file is corrupt, or a SQLite operation fails.
-    pub fn verify(self: &Arc<Self>) -> Result<Instant, PagesError> {
-        let view = View::open(Arc::clone(self))?;
-        let mut found = Vec::new();
-        for page in view.pages() {
-            let page = page?;
-            found.resize(page.number as usize - 1, 0);
-            found.push(page.hash());
-        }
-        let mut hashes = lock(&self.stored.hashes);
-        if hashes.is_empty() {
-            *hashes = found;
-        } else {
-            // Keep the hashes that were recorded when changes were applied, because they may be
-            // newer than the view.
-            let unknown = hashes.iter_mut().zip(found).filter(|(hash, _)| **hash == 0);
-            unknown.for_each(|(hash, found)| *hash = found);
-        }
-        Ok(Instant::now())
     }
 
     /// Returns the change that `written` makes to the state at `base`, or `None` if no page

@@ -13,10 +13,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use crate::files::header::PAGE_BYTES;
 use crate::files::header::{self, Field};
 
-/// The page size in bytes.
-pub const PAGE_BYTES: usize = 4096;
 /// SQLite's lock-byte page, which stores no data.
 pub const LOCK_PAGE: u32 = (1 << 30) / PAGE_BYTES as u32 + 1;
 /// The bytes of page 1 that hold the [`Stamp`].

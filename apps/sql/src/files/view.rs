@@ -10,7 +10,7 @@ use crate::files::header;
 use crate::files::open::OpenFile;
 use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
 use crate::files::preimages::Preimages;
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// The state of a database at the time when the view was opened.
 pub struct View {

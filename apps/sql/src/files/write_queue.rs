@@ -1,6 +1,6 @@
 //! The write queue of a database. Like SQLite, a replica allows one writer at a time.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, TryLockError};
 use std::thread;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
+use crate::sync::lock;
 
 /// The maximum time to wait for a write permit.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,9 +118,4 @@ impl Writer {
             let _ = connection.execute_batch("ROLLBACK");
         }
     }
-}
-
-/// Locks a mutex, ignoring poisoning.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

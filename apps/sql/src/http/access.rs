@@ -13,8 +13,9 @@ use sha2::{Digest, Sha256};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::http::Api;
+use crate::http::api::Api;
 use crate::http::names::Name;
+use crate::sync::lock;
 
 /// Hashes a token for storage. Comparing hashes also avoids leaking the token through timing.
 pub fn hash(token: &str) -> [u8; 32] {
@@ -23,8 +24,30 @@ pub fn hash(token: &str) -> [u8; 32] {
 
 /// Returns whether the request carries the operator's token.
 pub fn has_operator_token(api: &Api, headers: &HeaderMap) -> bool {
-    let token = api.options.token.as_deref().map(hash);
-    token.is_some() && token == given(headers)
+    given(headers).is_some_and(|token| is_operator_token(api, token))
+}
+
+/// Returns whether `given` is the hash of an operator token.
+pub fn is_operator_token(api: &Api, given: [u8; 32]) -> bool {
+    api.options.tokens.iter().any(|token| hash(token) == given)
+}
+
+/// Returns whether the cluster requires operator tokens, as far as this replica has applied that.
+pub fn requires_token(api: &Api) -> Option<bool> {
+    lock(&api.service.state().catalog).requires_token
+}
+
+/// Returns whether requests need no token, unless their database has one.
+fn is_open(api: &Api) -> bool {
+    api.options.tokens.is_empty() && requires_token(api) != Some(true)
+}
+
+/// Waits until a replica without a token knows whether it may serve anonymous clients.
+async fn learn_policy(api: &Api) -> Result<(), Failure> {
+    if api.options.tokens.is_empty() && requires_token(api).is_none() {
+        api.service.barrier().await?;
+    }
+    Ok(())
 }
 
 /// Middleware that requires the operator token.
@@ -33,7 +56,11 @@ pub async fn for_operator(
     request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    if api.options.token.is_some() && !has_operator_token(&api, request.headers()) {
+    // Metrics must remain available without a quorum.
+    if request.uri().path() != "/metrics" {
+        learn_policy(&api).await?;
+    }
+    if !is_open(&api) && !has_operator_token(&api, request.headers()) {
         let text = "this request requires the token from `--token-file`, sent as `Authorization: \
              Bearer TOKEN`";
         return Err(Failure::new("AUTH_REJECTED", text));
@@ -48,6 +75,7 @@ pub async fn for_database(
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
+    learn_policy(&api).await?;
     let given = given(request.headers());
     let database = match open(&api, &name, given) {
         Ok(database) => database,
@@ -65,9 +93,11 @@ pub async fn for_database(
 /// Checks the token first, so that unauthenticated clients cannot probe for database names.
 fn open(api: &Api, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
     let found = api.service.find(name);
-    let own = found.as_ref().and_then(|(_, record)| record.settings.token);
-    let tokens = [own, api.options.token.as_deref().map(hash)];
-    if tokens != [None, None] && !(given.is_some() && tokens.contains(&given)) {
+    let settings = found.as_ref().map(|(_, record)| record.settings);
+    let own = settings.map_or([None; 2], |it| [it.token, it.previous_token]);
+    let is_valid = |token| own.contains(&Some(token)) || is_operator_token(api, token);
+    let is_public = own == [None; 2] && is_open(api);
+    if !is_public && !given.is_some_and(is_valid) {
         let text = "missing or invalid token for this database; pass it as `authToken`";
         return Err(Failure::new("AUTH_REJECTED", text));
     }

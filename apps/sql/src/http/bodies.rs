@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
-use crate::http::reject;
+use crate::http::response::reject;
 
 /// The maximum size of a body in bytes.
 pub const BODY_MAX: usize = 64 << 20;

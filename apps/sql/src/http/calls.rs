@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::http::Api;
+use crate::http::api::Api;
 use crate::statements::call::{Call, ExecutionPath, Origin, Requests};
 use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};

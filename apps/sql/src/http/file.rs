@@ -1,7 +1,6 @@
 //! Online download and upload of a database as a plain SQLite file.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -20,16 +19,14 @@ use tokio::time::timeout;
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::{create_temp_file, free_bytes};
+use crate::files::directory::create_temp_file;
 use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
 use crate::http::access::has_operator_token;
+use crate::http::api::Api;
 use crate::http::pipes::{STALL_TIMEOUT, written_by};
-use crate::http::{Api, upload};
-
-/// The number of copies of an upload that temporarily exist on disk: the received file, the Raft
-/// log entries, the staged pages, SQLite's WAL, and the database file.
-const COPIES: u64 = 5;
+use crate::http::upload;
+use crate::statements::replacement::check_room;
 
 /// Middleware that waits for a read barrier, so that the request sees the latest tokens and data.
 pub async fn catch_up(
@@ -86,21 +83,6 @@ pub async fn load(
         upload::replace(&api.service, &database, file, caller)
     });
     replaced.await?.map(|()| StatusCode::NO_CONTENT)
-}
-
-/// Checks that an upload fits within the database's size limit and the free disk space. The free
-/// space is queried on each call, because concurrent uploads also use disk space.
-pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
-    let text = match limit {
-        Some(limit) if length > limit => {
-            format!("file exceeds this database's max_db_size ({limit} bytes)")
-        }
-        _ if length > free_bytes(directory)? / COPIES => {
-            format!("not enough disk space: an upload temporarily needs {COPIES} times its size")
-        }
-        _ => return Ok(()),
-    };
-    Err(Failure::new("SQLITE_FULL", text))
 }
 
 /// Writes a request body to a file, and stops if `check` rejects the number of bytes received so

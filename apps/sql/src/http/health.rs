@@ -11,9 +11,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::failure::Failure;
-use crate::files::write_queue::lock;
-use crate::http::Api;
+use crate::http::api::Api;
 use crate::http::repair::check_cluster_id;
+use crate::sync::lock;
 
 /// Returns 200 if this replica can serve a request now, and 503 otherwise.
 pub async fn health(State(api): State<Arc<Api>>) -> Response {

@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
 use crate::address::free_address;
-use crate::http::{Api, ApiOptions};
+use crate::http::api::{Api, ApiOptions};
 use crate::service::Service;
 use crate::state::catalog::NewSettings;
 use crate::state::command::Action;

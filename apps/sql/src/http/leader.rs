@@ -20,10 +20,11 @@ use little_raft::cluster::ReplicaId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::Failure;
+use crate::http::api::{Api, READS};
 use crate::http::calls::json;
 use crate::http::names::{ENCODED_NAME, NAME, Name};
 use crate::http::peers::PeerError;
-use crate::http::{Api, READS};
+use crate::http::response::NotExecuted;
 use crate::state::receipts::{ReceiptGuard, ReceiptStatus};
 use crate::statements::call::Origin;
 
@@ -35,10 +36,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Duration = Duration::from_millis(20);
 /// How long a leader that is shutting down keeps its role for the sake of running requests.
 const STEP_DOWN_DELAY: Duration = Duration::from_secs(1);
-
-/// Marks the response to a request that had no effect because this replica is no longer the leader.
-#[derive(Clone)]
-pub struct NotExecuted;
 
 /// A buffered request that can be retried.
 struct Pending {

@@ -10,7 +10,7 @@ use prometheus::{GaugeVec, IntCounterVec, Opts};
 use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
-use crate::http::Api;
+use crate::http::api::Api;
 use crate::http::health::has_state;
 use crate::http::namespaces::{Description, describe_all};
 

@@ -5,6 +5,7 @@
 //! leader checks the token again and runs the [statements](calls).
 
 mod access;
+mod api;
 mod bodies;
 mod calls;
 pub mod connections;
@@ -20,7 +21,9 @@ mod namespaces;
 mod namespaces_tests;
 mod peers;
 mod pipes;
+pub mod policy;
 mod repair;
+mod response;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -30,74 +33,27 @@ mod upload_tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
-use apps_common::{Connector, Metrics};
+use apps_common::Metrics;
+use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::http::header::CONTENT_SECURITY_POLICY;
-use axum::http::{HeaderName, StatusCode};
 use axum::middleware::from_fn_with_state;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html, IntoResponse};
 use axum::routing::{delete, get, post};
-use axum::{Json, Router};
-use little_raft::cluster::ReplicaId;
 use tokio::sync::Semaphore;
 
-use crate::failure::Failure;
 use crate::http::access::{for_database, for_operator};
+pub use crate::http::api::{Api, ApiOptions};
 use crate::http::bodies::{MemoryBudget, collect};
 use crate::http::leader::{forward, forward_upload};
 use crate::http::peers::Peers;
 use crate::service::Service;
-use crate::statements::hrana::error;
 use crate::statements::streams::Streams;
 
 /// The maximum number of idle streams. The number is limited because each stream keeps files open.
 const STREAMS_MAX: usize = 4_000;
-/// With the value `stale`, this header lets any replica serve reads from its local state.
-const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
-
-/// The settings of the HTTP API.
-pub struct ApiOptions {
-    /// The operator token, which grants access to all databases and to the management API. If no
-    /// token is set, no authentication is required.
-    pub token: Option<String>,
-    /// The domain whose subdomains select databases.
-    pub domain: Option<String>,
-    /// Connects to the other replicas.
-    pub connector: Connector,
-    /// The time after which an idle write transaction is rolled back.
-    pub write_idle_timeout: Duration,
-}
-
-#[cfg(test)]
-impl Default for ApiOptions {
-    fn default() -> Self {
-        Self {
-            token: None,
-            domain: None,
-            connector: Connector::default(),
-            write_idle_timeout: crate::statements::streams::WRITE_IDLE_TIMEOUT,
-        }
-    }
-}
-
-/// The state that all requests share.
-pub struct Api {
-    service: Arc<Service>,
-    id: ReplicaId,
-    options: ApiOptions,
-    peers: Peers,
-    streams: Arc<Streams>,
-    /// The last term in which this replica, as the leader, had applied all entries of earlier
-    /// terms.
-    caught_up_term: AtomicU64,
-    /// Allows one restore at a time, because each archive replay needs disk space for all
-    /// databases.
-    restoring: Arc<Semaphore>,
-}
-
 impl Api {
     /// Creates the shared state.
     pub fn new(service: Arc<Service>, options: ApiOptions) -> Arc<Self> {
@@ -106,7 +62,7 @@ impl Api {
         Arc::new(Self {
             peers: Peers::new(
                 Arc::clone(&service),
-                options.token.as_deref(),
+                options.tokens.first().map(String::as_str),
                 options.connector.clone(),
             ),
             id: service.replica.id(),
@@ -123,6 +79,7 @@ impl Api {
     pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
         tokio::spawn(peers::announce(Arc::clone(&self.service), port));
         tokio::spawn(leader::step_down_on_slow_shutdown(Arc::clone(self)));
+        tokio::spawn(policy::initialize(Arc::clone(self)));
         repair::start(self);
     }
 
@@ -186,37 +143,12 @@ impl Api {
 fn namespaces() -> Router<Arc<Api>> {
     use namespaces::{configure, create, fork, list, remove, show};
     Router::new()
+        .route("/v1/policy", get(policy::show).post(policy::set))
         .route("/v1/namespaces", get(list))
         .route("/v1/namespaces/{name}", delete(remove))
         .route("/v1/namespaces/{name}/create", post(create))
         .route("/v1/namespaces/{name}/fork/{to}", post(fork))
         .route("/v1/namespaces/{name}/config", get(show).post(configure))
-}
-
-/// Returns an HTTP-level error, as opposed to the error of one statement.
-fn reject(status: StatusCode, failure: Failure) -> Response {
-    (status, Json(error(failure))).into_response()
-}
-
-/// Converts the failure of a whole request.
-impl IntoResponse for Failure {
-    fn into_response(self) -> Response {
-        let status = match self.code {
-            "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
-            "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
-            "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            _ => StatusCode::BAD_REQUEST,
-        };
-        let is_leaderless = self.code == "NO_LEADER";
-        let mut response = reject(status, self);
-        if is_leaderless {
-            response.extensions_mut().insert(leader::NotExecuted);
-        }
-        response
-    }
 }
 
 /// Serves the dashboard. The HTML contains no data; its script fetches the data with the token that

@@ -12,7 +12,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 
 use crate::failure::Failure;
-use crate::http::{Api, reject};
+use crate::http::api::Api;
+use crate::http::response::reject;
 use crate::state::catalog::{DEFAULT, is_name};
 
 /// The header with the plain database name. Replicas also use it when they forward a request.

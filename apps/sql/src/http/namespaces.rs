@@ -12,21 +12,19 @@ use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
-use crate::files::write_queue::lock;
+use crate::http::api::Api;
 use crate::http::calls::parse;
-use crate::http::restore::{self, Timestamp};
-use crate::http::{Api, access, names};
+use crate::http::restore::{self, SPARE_BYTES, Timestamp};
+use crate::http::{access, names};
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
 use crate::statements::statistics::SlowStatement;
+use crate::sync::lock;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// The disk space that must remain free after a fork, so that the leader can still write its Raft
-/// log.
-pub const SPARE_BYTES: u64 = 256 << 20;
 
 /// A settings update, in which `null` restores a setting's default. Unknown fields are rejected,
 /// because ignoring a setting that is meant to protect the database would be unsafe.
@@ -39,6 +37,8 @@ struct Config {
     statement_timeout_ms: Option<Option<u32>>,
     #[serde(deserialize_with = "given")]
     token: Option<Option<String>>,
+    #[serde(deserialize_with = "given")]
+    previous_token: Option<Option<String>>,
     /// Only valid for a fork.
     timestamp: Option<Timestamp>,
 }
@@ -95,11 +95,12 @@ pub struct List {
     archive: Option<ArchiveStatus>,
 }
 
-/// The status of the archive. Both fields are `null` while it is up to date.
+/// The status of the archive. All fields are `null` or empty while it is healthy.
 #[derive(Serialize)]
 struct ArchiveStatus {
     behind_since: Option<String>,
     error: Option<String>,
+    problems: Vec<String>,
 }
 
 /// Lists all databases.
@@ -107,6 +108,7 @@ pub async fn list(State(api): State<Arc<Api>>) -> Result<Json<List>, Failure> {
     api.service.barrier().await?;
     let archive = api.service.archiving.status().map(|status| ArchiveStatus {
         behind_since: status.behind_since.map(|since| Utc(since).to_string()),
+        problems: status.problems(),
         error: status.error,
     });
     let namespaces = spawn_blocking(move || describe_all(&api.service)).await?;
@@ -192,7 +194,7 @@ pub async fn fork(
     spawn_blocking(move || source.with_copy(fork)).await??
 }
 
-fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
+pub(super) fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
     let receipts = Vec::from_iter(origin.receipt(Some(Bytes::new())));
     service.dispatch(Command { action, receipts }, origin.term)
 }
@@ -211,7 +213,7 @@ fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
             "only /fork/TO and /restore accept a timestamp",
         ));
     }
-    if let Some(Some(token)) = &config.token {
+    for token in config.token.iter().chain(&config.previous_token).flatten() {
         check_token(api, token)?;
     }
     if config.statement_timeout_ms == Some(Some(0)) {
@@ -221,16 +223,17 @@ fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
         max_bytes: config.max_db_size.map(|limit| limit.map(|size| size.0)),
         statement_ms_max: config.statement_timeout_ms,
         token: config.token.map(|token| token.as_deref().map(access::hash)),
+        previous_token: (config.previous_token).map(|token| token.as_deref().map(access::hash)),
     })
 }
 
 fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
-    if api.options.token.is_none() {
+    if api.options.tokens.is_empty() {
         let text = "database tokens require --token-file, because without an operator token anyone could \
              change them";
         return Err(Failure::invalid(text));
     }
-    if api.options.token.as_deref().map(access::hash) == Some(access::hash(token)) {
+    if access::is_operator_token(api, access::hash(token)) {
         return Err(Failure::invalid(
             "a database token must differ from the operator token",
         ));

@@ -3,7 +3,7 @@
 use axum::extract::Request;
 use serde_json::{Value, json};
 
-use crate::http::ApiOptions;
+use crate::http::api::ApiOptions;
 use crate::statements::session_tests::{Database, pipeline};
 
 const OPERATOR: &str = "the-token-of-the-operator";
@@ -53,14 +53,29 @@ impl Database {
 }
 
 fn with_login() -> Database {
-    let token = Some(OPERATOR.to_owned());
     let database = Database::with(ApiOptions {
-        token,
+        tokens: vec![OPERATOR.to_owned()],
         ..ApiOptions::default()
     });
     assert_eq!(database.manage("ada/create", json!({ "token": ADA })), 200);
     assert_eq!(database.manage("bob/create", json!({})), 200);
     database
+}
+
+#[test]
+fn previous_token_works_until_it_is_revoked() {
+    const NEW: &str = "the-new-token-of-ada";
+    let database = with_login();
+    let statuses = || {
+        let query = || pipeline(&["SELECT 1"]);
+        [ADA, NEW].map(|token| database.status("POST /dev/ada/v2/pipeline", token, query()))
+    };
+    assert_eq!(statuses(), [200, 401]);
+    let both = json!({ "token": NEW, "previous_token": ADA });
+    assert_eq!(database.manage("ada/config", both), 200);
+    assert_eq!(statuses(), [200, 200]);
+    assert_eq!(database.manage("ada/config", json!({ "token": NEW })), 200);
+    assert_eq!(statuses(), [401, 200]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::files::database::Database;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
-use crate::http::Api;
+use crate::http::api::Api;
 use crate::http::pipes::{BodyReader, written_by};
 use crate::state::snapshot::{self, Inventory};
 

@@ -14,17 +14,21 @@ use tokio::task::spawn_blocking;
 
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
-use crate::files::write_queue::lock;
+use crate::http::api::Api;
 use crate::http::calls::parse;
-use crate::http::file::check_room;
-use crate::http::namespaces::SPARE_BYTES;
-use crate::http::{Api, names, upload};
+use crate::http::{names, upload};
 use crate::point_in_time::ArchivedDatabase;
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
 use crate::statements::client::Caller;
+use crate::statements::replacement::check_room;
+use crate::sync::lock;
+
+/// The disk space that must remain free after a fork, so that the leader can still write its Raft
+/// log.
+pub const SPARE_BYTES: u64 = 256 << 20;
 
 /// A point in time, in the format of `--at`.
 pub struct Timestamp(SystemTime);
@@ -139,6 +143,7 @@ fn create(
         max_bytes: Some(limits.max_bytes),
         statement_ms_max: Some(limits.statement_ms_max),
         token: given.token,
+        previous_token: given.previous_token,
     };
     // The receipt contains no response. If the leader fails, the forwarding replica therefore does
     // not retry the request, and does not report success for a database that is still empty.

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
-use crate::http::ApiOptions;
+use crate::http::api::ApiOptions;
 use crate::statements::client::Caller;
 use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::{Streams, WRITE_IDLE_TIMEOUT};
@@ -190,7 +190,7 @@ fn unknown_read_consistency_is_rejected() {
     ] {
         let request = Request::post("/v2/pipeline");
         let request = (values.iter()).fold(request, |builder, value| {
-            builder.header(super::READS, *value)
+            builder.header(super::api::READS, *value)
         });
         let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
         assert_eq!(database.answer(request).0, status, "{values:?}");
@@ -201,7 +201,7 @@ fn unknown_read_consistency_is_rejected() {
 fn backup_limit_does_not_block_the_operator() {
     let (operator, tenant) = ("the-token-of-the-operator", "the-token-of-the-tenant");
     let database = Database::with(ApiOptions {
-        token: Some(operator.to_owned()),
+        tokens: vec![operator.to_owned()],
         ..ApiOptions::default()
     });
     let insert = "INSERT INTO t VALUES (zeroblob(2000000))";

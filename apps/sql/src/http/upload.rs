@@ -74,8 +74,13 @@ fn check(file: &Connection) -> Result<(), Failure> {
     if !has_unicode_schema(file)? {
         return Err(unusable("its schema contains invalid Unicode"));
     }
+    // Compiling the constraints rejects denied functions in them.
+    file.prepare("PRAGMA quick_check(1)")?;
+    // Only the structure of the file counts, which SQLite checks first. Committed rows can violate a
+    // constraint that depends on the time, or be missing from a full-text index.
+    file.pragma_update(None, "ignore_check_constraints", true)?;
     let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
-    if state != "ok" {
+    if state.starts_with("*** in database") {
         let text = format!("the file is corrupt: {state}");
         return Err(Failure::new("SQLITE_CORRUPT", text));
     }

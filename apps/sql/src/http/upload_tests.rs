@@ -10,11 +10,12 @@ use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
 use crate::files::view::plain;
-use crate::http::file::{check_room, receive};
+use crate::http::file::receive;
 use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;
 use crate::statements::hrana::Statements;
+use crate::statements::replacement::check_room;
 use crate::statements::session_tests::{Database, code, send_request};
 
 /// An open plain SQLite file.
@@ -170,13 +171,14 @@ fn non_unicode_schema_is_rejected() {
 #[test]
 fn schema_cannot_call_denied_functions() {
     let database = Database::new();
-    for schema in [
-        "CREATE TABLE t (x CHECK (rtreedepth(x) = 0))",
-        "CREATE VIRTUAL TABLE f USING fts4(x, compress=trim, uncompress=rtreedepth)",
-    ] {
-        let (status, answer) = database.send("PUT", "/file", Plain::with(schema).bytes());
-        assert_eq!(status, 400, "{schema}: {answer:?}");
-    }
+    let import = |schema| database.send("PUT", "/file", Plain::with(schema).bytes()).0;
+    assert_eq!(import("CREATE TABLE t (x CHECK (rtreedepth(x) = 0))"), 400);
+    // Clients can create this table too, so a backup may contain it.
+    let table = "CREATE VIRTUAL TABLE f USING fts4(x, compress=trim, uncompress=rtreedepth)";
+    assert_eq!(code(&mut database.session(), table), None);
+    assert_eq!(import(table), 204);
+    // The table is empty, so only the authorizer can fail this statement.
+    assert!(code(&mut database.session(), "SELECT * FROM f").is_some());
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! therefore checked before it is used, and the replay is retried from the previous snapshot if the
 //! check fails.
 
-mod export;
+pub mod export;
 #[cfg(test)]
 mod tests;
 
@@ -19,14 +19,13 @@ use little_raft_archive::time::Utc;
 use little_raft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
 
-pub use self::export::ExportOptions;
 use crate::failure::Failure;
 use crate::files::directory::create_temp_file;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::files::write_queue::lock;
 use crate::state::catalog::Record;
 use crate::state::machine::Machine;
+use crate::sync::lock;
 
 /// A database at a point in time.
 pub struct ArchivedDatabase {
@@ -69,7 +68,7 @@ impl ArchivedDatabase {
 }
 
 impl Restorable for Machine {
-    const CLUSTER_NAME: &str = "sql";
+    const CLUSTER_NAME: &str = "sql-2";
 
     fn create(dir: &Path) -> io::Result<Self> {
         Self::open(dir).map_err(io::Error::other)

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use apps_common::{RestoreOptions, propose_options};
+use apps_common::{Restorable, RestoreOptions, propose_options};
 use little_raft::Context;
 use little_raft::raw::{Encoding, InMemory, RawStateMachine};
 use little_raft_archive::{Archive, Archiver, RecoveryTarget, Settings};
@@ -15,13 +15,13 @@ use crate::failure::Failure;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::files::write_queue::lock;
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::Machine;
 use crate::state::snapshot::{Inventory, Snapshot};
 use crate::state::tests::Replica;
 use crate::statements::session_tests::{options_in, parse};
+use crate::sync::lock;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -60,8 +60,8 @@ impl RawStateMachine for PausingMachine {
     }
 }
 
-impl apps_common::Restorable for PausingMachine {
-    const CLUSTER_NAME: &str = "sql";
+impl Restorable for PausingMachine {
+    const CLUSTER_NAME: &str = Machine::CLUSTER_NAME;
 
     fn create(_: &std::path::Path) -> io::Result<Self> {
         Err(io::ErrorKind::Unsupported.into())
@@ -86,8 +86,8 @@ impl TestCluster {
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
         let factory = move || PausingMachine(Arc::clone(&shared), sender.clone());
-        let started =
-            options_in(&dir.path().join("data")).start("sql", |builder| builder.start(factory));
+        let started = options_in(&dir.path().join("data"))
+            .start(Machine::CLUSTER_NAME, |builder| builder.start(factory));
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut cluster = Self {
             hold: None,

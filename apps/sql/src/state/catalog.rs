@@ -22,6 +22,8 @@ pub struct Catalog {
     pub databases: BTreeMap<String, Record>,
     /// The time of the last entry that staged pages, in nanoseconds since the Unix epoch.
     pub staged_at: u64,
+    /// Whether every replica must have an operator token. The first replica that starts sets it.
+    pub requires_token: Option<bool>,
 }
 
 /// The catalog entry of a database.
@@ -46,6 +48,8 @@ pub struct Settings {
     pub statement_ms_max: Option<u32>,
     /// The SHA-256 hash of the token that grants access to this database only.
     pub token: Option<[u8; 32]>,
+    /// The hash of a second token, which is accepted while clients switch to a new one.
+    pub previous_token: Option<[u8; 32]>,
 }
 
 /// A partial update of [`Settings`]. `None` leaves a setting unchanged.
@@ -55,6 +59,7 @@ pub struct NewSettings {
     pub max_bytes: Option<Option<u64>>,
     pub statement_ms_max: Option<Option<u32>>,
     pub token: Option<Option<[u8; 32]>>,
+    pub previous_token: Option<Option<[u8; 32]>>,
 }
 
 impl Default for Catalog {
@@ -62,6 +67,7 @@ impl Default for Catalog {
         Self {
             databases: BTreeMap::from([(DEFAULT.to_owned(), Record::empty(0))]),
             staged_at: 0,
+            requires_token: None,
         }
     }
 }
@@ -80,7 +86,11 @@ impl Catalog {
     /// tokens.
     pub fn access_digest(&self) -> u64 {
         let hash = |record: &Record| {
-            xxh3_64_with_seed(&record.settings.token.unwrap_or_default(), record.id)
+            let tokens = [record.settings.token, record.settings.previous_token];
+            xxh3_64_with_seed(
+                tokens.map(Option::unwrap_or_default).as_flattened(),
+                record.id,
+            )
         };
         self.databases.values().map(hash).fold(0, u64::wrapping_add)
     }
@@ -110,6 +120,9 @@ impl Settings {
             max_bytes: new.max_bytes.unwrap_or(self.max_bytes),
             statement_ms_max: new.statement_ms_max.unwrap_or(self.statement_ms_max),
             token: new.token.unwrap_or(self.token),
+            // Replacing a token revokes both, unless the same update names the previous one.
+            previous_token: (new.previous_token)
+                .unwrap_or(self.previous_token.filter(|_| new.token.is_none())),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
 
 /// The first byte of each command, which identifies its format.
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 
 /// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,6 +39,10 @@ pub enum Action {
     Configure(String, NewSettings),
     /// Deletes a database.
     Delete(String),
+    /// Sets whether replicas need an operator token.
+    RequireToken(bool),
+    /// Like `RequireToken`, unless that has been set before.
+    InitializePolicy(bool),
 }
 
 /// The final part of a change.

@@ -20,12 +20,15 @@ use crate::files::databases::Databases;
 use crate::files::directory::{CATALOG, write_atomically};
 use crate::files::pages::PagesError;
 use crate::files::platform::sync_databases;
-use crate::files::write_queue::lock;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
+use crate::sync::lock;
 
 /// The backoff between attempts to write the catalog to a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The first bytes of the catalog file, which identify its format.
+const FORMAT: &[u8] = b"catalog-2";
 
 /// The contents of the catalog file: the log position at which a restart resumes, and the state at
 /// that position.
@@ -55,6 +58,8 @@ impl Checkpoint {
         let intact = bytes.split_last_chunk().filter(is_intact);
         let (rest, _) =
             intact.ok_or_else(|| PagesError::corrupt("the file `catalog` is corrupt"))?;
+        let foreign = "the file `catalog` was written by another version; run that version";
+        let rest = rest.strip_prefix(FORMAT).ok_or(io::Error::other(foreign))?;
         Ok(Some(postcard::from_bytes(rest).map_err(io::Error::other)?))
     }
 
@@ -63,7 +68,7 @@ impl Checkpoint {
     /// # Errors
     /// Returns an error if an I/O operation fails.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
-        let mut bytes = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let mut bytes = postcard::to_extend(self, FORMAT.to_vec()).map_err(io::Error::other)?;
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
         write_atomically(directory, CATALOG, &bytes)
     }

@@ -19,13 +19,13 @@ use crate::files::databases::Databases;
 use crate::files::directory;
 use crate::files::gate::Gate;
 use crate::files::pages::{self, Page, PagesError, Stamp, numbers};
-use crate::files::write_queue::lock;
 use crate::state::catalog::{Catalog, NewSettings, Record, is_name};
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::flusher::{Checkpoint, Flusher};
 use crate::state::receipts::Receipts;
 use crate::state::snapshot::{Inventory, Receiver, Snapshot, SnapshotHeader};
 use crate::state::staged::{Progress, StagedPages};
+use crate::sync::lock;
 
 /// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
@@ -136,6 +136,13 @@ impl Machine {
             }
             Action::Fork(source, name, settings) => self.fork(index, source, name, settings)?,
             Action::Configure(name, settings) => self.configure(name, settings),
+            Action::RequireToken(is_required) | Action::InitializePolicy(is_required) => {
+                let policy = &mut lock(&self.shared.catalog).requires_token;
+                if policy.is_none() || matches!(action, Action::RequireToken(_)) {
+                    (*policy, self.is_flush_due) = (Some(is_required), true);
+                }
+                Outcome::Applied
+            }
             Action::Delete(name) => self.delete(name),
         })
     }
@@ -206,7 +213,11 @@ impl Machine {
             return Ok(Outcome::Missing(source));
         };
         let source = (record.id, source.as_str());
-        (record.id, record.settings.token) = (id, None);
+        (
+            record.id,
+            record.settings.token,
+            record.settings.previous_token,
+        ) = (id, None, None);
         self.add(name, record, settings, Some(source))
     }
 

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// Proof that a request has committed changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]

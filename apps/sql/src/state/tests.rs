@@ -17,13 +17,15 @@ use crate::files::database::Database;
 use crate::files::frames::Frames;
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::{PAGE_BYTES, Page, PagesError, checksum_with};
-use crate::files::write_queue::{WritePermit, lock};
+use crate::files::write_queue::WritePermit;
 use crate::state::catalog::DEFAULT;
 use crate::state::command::{Action, Command, NewPages, Outcome};
 use crate::state::machine::Machine;
 use crate::state::staged::Progress;
 use crate::statements::change::{begin, take};
 use crate::statements::client::Client;
+use crate::statements::temp_files::TempBudget;
+use crate::sync::lock;
 
 /// A state machine and its directory. Methods without a `name` parameter use the default database.
 pub struct Replica {
@@ -94,7 +96,9 @@ impl Replica {
     }
 
     pub fn client_of(&self, name: &str) -> Connection {
-        let client = Client::open(&self.file(name).stored.path, 0).expect("connection should open");
+        let path = &self.file(name).stored.path;
+        let budget = TempBudget::new(path, &Arc::default());
+        let client = Client::open(path, 0, budget).expect("connection should open");
         let connection =
             Arc::into_inner(client.connection).expect("connection should have no other owner");
         connection

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use rusqlite::Connection;
 use rusqlite::ffi::SQLITE_CONSTRAINT_COMMITHOOK;
+use rusqlite::{Connection, MAIN_DB, TransactionState};
 
 use crate::files::frames::Frames;
 use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
@@ -17,10 +17,26 @@ use crate::files::pages::{Page, PagesError, Stamp, count, numbers};
 /// outdated.
 pub fn begin(connection: &Connection, max_count: u32) -> rusqlite::Result<u32> {
     if connection.is_autocommit() {
+        release_leaked_snapshot(connection)?;
         connection.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
     }
     limit(connection, max_count)?;
     count(connection)
+}
+
+/// Releases a snapshot that has outlived its transaction. An R-tree keeps a blob open if it fails
+/// with `OR ROLLBACK`, until the schema is reset. No statement may be running.
+///
+/// # Errors
+/// Returns an error if a SQLite operation fails.
+pub fn release_leaked_snapshot(connection: &Connection) -> rusqlite::Result<()> {
+    if connection.is_autocommit()
+        && connection.transaction_state(Some(MAIN_DB))? != TransactionState::None
+    {
+        connection.flush_prepared_statement_cache();
+        connection.execute_batch("PRAGMA writable_schema = RESET")?;
+    }
+    Ok(())
 }
 
 fn limit(connection: &Connection, max_count: u32) -> rusqlite::Result<()> {

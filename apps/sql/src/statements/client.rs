@@ -12,14 +12,15 @@ use rusqlite::limits::Limit;
 use rusqlite::{CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
 
 use crate::failure::Failure;
-use crate::files::write_queue::lock;
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
 use crate::statements::counters::Counters;
 use crate::statements::keywords::{Verb, is_read_only_begin};
-use crate::statements::sandbox::{self, is_rejected_call, rejection};
+use crate::statements::sandbox::{self, STEPS, is_rejected_call, rejection};
 use crate::statements::script::{Parsed, Script};
-use crate::statements::vacuum::is_vacuum;
+use crate::statements::temp_files::TempBudget;
+use crate::statements::tokens::is_vacuum;
+use crate::sync::lock;
 
 /// The maximum size of a string, blob or row. A larger value would not fit in a request or
 /// response.
@@ -27,9 +28,6 @@ const VALUE_BYTES_MAX: i32 = 64 << 20;
 /// The capacity of a connection's statement cache, and the maximum SQL length of a cached
 /// statement.
 const KEPT: (usize, usize) = (32, 4 << 10);
-/// The number of SQLite VM steps between interrupt checks. The number is low because a single step
-/// can call a slow function.
-pub const STEPS: i32 = 100;
 /// The connection settings that affect later statements, with their default values.
 const SETTINGS: &[(&str, bool)] = &[
     ("PRAGMA defer_foreign_keys", false),
@@ -168,6 +166,7 @@ struct Watch {
     seen: StatementInfo,
     is_client: bool,
     rejects_all: bool,
+    temp: TempBudget,
     statement_max: Duration,
     until: Instant,
     caller: Option<Caller>,
@@ -189,7 +188,7 @@ impl Client {
     ///
     /// # Errors
     /// Returns an error if a SQLite operation fails.
-    pub fn open(path: &Path, schema_version: u64) -> rusqlite::Result<Self> {
+    pub fn open(path: &Path, schema_version: u64, temp: TempBudget) -> rusqlite::Result<Self> {
         let mut connection = sandbox::open(path)?;
         // `TRUSTED_SCHEMA` stays on, because views need it for full-text search. The authorizer
         // also checks views and triggers.
@@ -206,6 +205,7 @@ impl Client {
             seen: StatementInfo::default(),
             is_client: false,
             rejects_all: false,
+            temp,
             statement_max: Duration::ZERO,
             until: Instant::now(),
             caller: None,
@@ -305,12 +305,13 @@ impl HookState {
         connection.execute_batch("PRAGMA writable_schema = RESET")
     }
 
-    /// Runs `work` with the authorizer and the timeout for client statements enabled.
+    /// Runs `work` with the authorizer, the timeout and the disk budget for client statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut watch = lock(&self.0);
         (watch.until, watch.is_client) = (Instant::now() + watch.statement_max, true);
+        let temp = watch.temp.clone();
         drop(watch);
-        let result = work();
+        let result = temp.charge(work);
         lock(&self.0).is_client = false;
         result
     }

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use rusqlite::Connection;
 
-use crate::files::write_queue::lock;
 use crate::statements::ffi::{ChangeCounts, replace_changes_function, set_last_insert_rowid};
+use crate::sync::lock;
 
 /// The counters of one connection, as its client sees them.
 #[derive(Clone, Default)]

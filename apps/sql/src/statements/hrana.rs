@@ -14,7 +14,6 @@ use libsql_hrana::proto::{
 use rusqlite::Statement;
 
 use crate::failure::Failure;
-use crate::files::database::Database;
 use crate::statements::client::Prepared;
 use crate::statements::statistics::Statistics;
 use crate::statements::value;
@@ -69,12 +68,12 @@ pub struct Stream {
 
 impl Stream {
     /// Creates the stream of a new client.
-    pub fn new(database: &Database) -> Self {
+    pub fn new(statistics: &Arc<Statistics>) -> Self {
         Self {
             texts: HashMap::new(),
             answer_bytes: 0,
             is_closed: false,
-            statistics: Arc::clone(&database.traffic.statistics),
+            statistics: Arc::clone(statistics),
         }
     }
 }

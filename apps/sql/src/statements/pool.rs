@@ -1,15 +1,19 @@
 //! A pool of idle connections with their prepared statements.
 
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use rusqlite::Connection;
 
-use crate::files::open::OpenFile;
-use crate::files::write_queue::lock;
-use crate::statements::READERS;
 use crate::statements::client::{Client, HookState, end_snapshot, has_snapshot, set_read_only};
+use crate::statements::temp_files::TempBudget;
+use crate::sync::lock;
 
+/// The number of concurrent short reads per database, which is also the size of its connection
+/// pool.
+pub const READERS: usize = 2;
 /// The maximum age at which a connection is reused. Older connections are replaced, so that the
 /// results of `ANALYZE` take effect.
 const AGE_MAX: Duration = Duration::from_secs(60);
@@ -23,6 +27,8 @@ pub struct Pool {
     writer: Mutex<Vec<Client>>,
     /// Every connection that can hold a read snapshot, whether it is idle or in use.
     all_readers: Mutex<Vec<WeakClient>>,
+    /// The size of the temporary files of all connections.
+    temp_bytes: Arc<AtomicU64>,
 }
 
 type WeakClient = (Weak<Mutex<Connection>>, Weak<HookState>);
@@ -37,19 +43,18 @@ pub enum Role {
 }
 
 impl Pool {
-    /// Returns an idle connection with the latest schema, or opens a new one.
+    /// Returns an idle connection whose schema is at `version`, or opens a new one.
     ///
     /// # Errors
     /// Returns an error if a SQLite operation fails.
-    pub fn take(&self, file: &OpenFile, role: Role) -> rusqlite::Result<Client> {
-        let version = file.schema_version();
+    pub fn take(&self, path: &Path, version: u64, role: Role) -> rusqlite::Result<Client> {
         let is_fit =
             |client: &Client| client.watched.is_unmodified_at(version) && client.age() < AGE_MAX;
         let idle = lock(self.of(role)).pop();
         if let Some(client) = idle.filter(is_fit) {
             return Ok(client);
         }
-        let client = Client::open(&file.stored.path, version)?;
+        let client = Client::open(path, version, TempBudget::new(path, &self.temp_bytes))?;
         set_read_only(&lock(&client.connection), role == Role::Reader)?;
         if role == Role::Reader {
             let mut all = lock(&self.all_readers);
@@ -93,9 +98,11 @@ impl Pool {
         }
     }
 
-    /// Returns a connection to the pool, unless it has an open transaction or the pool is full.
+    /// Returns a connection to the pool, unless it has an open transaction or a snapshot, or the pool is full.
     pub fn put(&self, client: Client, role: Role) {
-        let is_idle = lock(&client.connection).is_autocommit();
+        let connection = lock(&client.connection);
+        let is_idle = connection.is_autocommit() && !has_snapshot(&connection);
+        drop(connection);
         let mut idle = lock(self.of(role));
         if is_idle && idle.len() < READERS {
             idle.push(client);

@@ -8,8 +8,9 @@ use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::ValueRef;
 use thiserror::Error;
 
-use crate::statements::sandbox::PATTERN_BYTES_MAX;
-
+/// The maximum length of a `LIKE`, `GLOB` or `REGEXP` pattern in bytes. SQLite recurses for each
+/// wildcard, and its default limit can overflow the stack.
+pub const PATTERN_BYTES_MAX: i32 = 5_000;
 /// The maximum size of a compiled pattern, in which repetitions are expanded.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of capture groups. A search allocates memory for each combination of a group

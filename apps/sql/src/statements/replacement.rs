@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::create_temp_file;
+use crate::files::directory::{create_temp_file, free_bytes};
 use crate::files::header::{self, Field};
 use crate::files::open::OpenFile;
 use crate::files::pages::{PAGE_BYTES, Page, count, numbers};
@@ -22,6 +22,27 @@ use crate::statements::sandbox;
 
 /// The timeout for the replicas to write a new database.
 const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The number of copies of an upload that temporarily exist on disk: the received file, the Raft
+/// log entries, the staged pages, SQLite's WAL, and the database file.
+const COPIES: u64 = 5;
+
+/// Checks that an upload fits within the database's size limit and the free disk space. The free
+/// space is queried on each call, because concurrent uploads also use disk space.
+pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(), Failure> {
+    let text = match limit {
+        Some(limit) if length > limit => {
+            format!("file exceeds this database's max_db_size ({limit} bytes)")
+        }
+        _ if length > free_bytes(directory)? / COPIES => {
+            format!(
+                "not enough disk space: an upload or a VACUUM temporarily needs {COPIES} times its size"
+            )
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::new("SQLITE_FULL", text))
+}
 
 /// The state that a [`Replacement`] replaces. Other writers wait until it is dropped.
 pub struct Base {

@@ -9,12 +9,12 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 
 use crate::files::pages;
-use crate::statements::client::STEPS;
+use crate::statements::regexp::PATTERN_BYTES_MAX;
 use crate::statements::{regexp, series};
 
-/// The maximum length of a `LIKE`, `GLOB` or `REGEXP` pattern in bytes. SQLite recurses for each
-/// wildcard, and its default limit can overflow the stack.
-pub const PATTERN_BYTES_MAX: i32 = 5_000;
+/// The number of SQLite VM steps between interrupt checks. The number is low because a single step
+/// can call a slow function.
+pub const STEPS: i32 = 100;
 /// The denied functions. SQLite itself rejects `load_extension`, with the same error as sqld.
 const FORBIDDEN_FUNCTIONS: &[&str] = &[
     // This function reads and sets function pointers. If its arguments are bound parameters, no

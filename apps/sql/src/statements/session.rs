@@ -7,7 +7,7 @@ use rusqlite::{Connection, Statement};
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::OpenFile;
-use crate::files::write_queue::{WritePermit, lock};
+use crate::files::write_queue::WritePermit;
 use crate::service::Service;
 use crate::statements::call::Origin;
 use crate::statements::change::{self, roll_back, take};
@@ -17,6 +17,7 @@ use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
 use crate::statements::script::Script;
 use crate::statements::vacuum;
+use crate::sync::lock;
 
 /// A client's connection and transaction state.
 pub struct Session {
@@ -70,13 +71,13 @@ impl Session {
     ) -> Result<Self, Failure> {
         let settings = service.record(&database)?.settings;
         let file = database.open_verified()?;
-        let client = file.pool.take(&file, Role::Reader)?;
+        let client = file.connect(Role::Reader)?;
         client.watched.set_interrupt(None, settings.statement_max());
         Ok(Self {
             service,
             client,
             file,
-            stream: Stream::new(&database),
+            stream: Stream::new(&database.traffic.statistics),
             database,
             origin: Origin::default(),
             transaction: None,
@@ -166,6 +167,7 @@ impl Session {
     /// Makes all earlier commits visible to the connection, unless its transaction already has a
     /// snapshot.
     fn catch_up(&self, connection: &Connection) -> Result<(), Failure> {
+        change::release_leaked_snapshot(connection)?;
         if has_snapshot(connection) {
             return Ok(());
         }

@@ -24,13 +24,14 @@ use crate::files::open::OpenFile;
 use crate::http::{Api, ApiOptions};
 use crate::service::Service;
 use crate::state::catalog::DEFAULT;
-use crate::state::command::Command;
+use crate::state::command::{Action, Command};
 use crate::state::tests::small;
 use crate::statements::change::{begin, take};
 use crate::statements::client::Client;
 use crate::statements::hrana::Statements;
 use crate::statements::session::{Freshness, Session};
 use crate::statements::streams::Streams;
+use crate::statements::temp_files::TempBudget;
 
 /// A single-replica cluster with the table `t (x)`.
 pub struct Database {
@@ -58,6 +59,7 @@ impl Database {
     }
 
     pub fn with(api: ApiOptions) -> Self {
+        let policy = Action::InitializePolicy(!api.tokens.is_empty());
         let dir = tempfile::tempdir().expect("temp dir should be created");
         let runtime = Runtime::new().expect("runtime should start");
         let options = options_in(dir.path());
@@ -71,6 +73,8 @@ impl Database {
         };
         // Wait until the replica has elected itself.
         while database.service.catch_up().is_err() {}
+        let proposed = database.service.replica.propose(policy.into());
+        proposed.wait().expect("policy should be set");
         send_request(&mut database.session(), "CREATE TABLE t (x)")
             .expect("table should be created");
         database
@@ -110,7 +114,9 @@ impl Database {
     }
 
     pub fn client(&self) -> Client {
-        Client::open(&self.file().stored.path, 0).expect("connection should open")
+        let path = &self.file().stored.path;
+        let budget = TempBudget::new(path, &Arc::default());
+        Client::open(path, 0, budget).expect("connection should open")
     }
 
     /// Returns the command that would replicate a statement's changes.
@@ -502,4 +508,36 @@ fn idle_transaction_does_not_survive_its_state_machine() {
         resumed.err().map(|failure| failure.code),
         Some("STREAM_EXPIRED")
     );
+}
+
+#[test]
+fn failed_statement_leaves_no_snapshot_behind() {
+    let database = Database::new();
+    let (mut session, mut other) = (database.session(), database.session());
+    let create =
+        "CREATE VIRTUAL TABLE r USING rtree(id, low, high); INSERT INTO r VALUES (1, 1, 2)";
+    assert_eq!(session.execute_all(create), Ok(()));
+    let failing = "INSERT OR ROLLBACK INTO r VALUES (2, 1, 2), (3, 5, 2)";
+    for round in 1..=3 {
+        assert_eq!(code(&mut session, failing), Some("SQLITE_CONSTRAINT"));
+        database.call(&[failing, "INSERT INTO t VALUES (0)"]);
+        assert_eq!(code(&mut other, "INSERT INTO t VALUES (0)"), None);
+        assert_eq!(
+            database.call(&["INSERT INTO t VALUES (0)"])[0].get("message"),
+            None
+        );
+        let count = send_request(&mut session, "SELECT count(*) FROM t");
+        assert_eq!(count, Ok(vec![3 * round]));
+    }
+}
+
+#[test]
+fn every_committed_state_can_be_imported() {
+    let database = Database::new();
+    let script = "CREATE TABLE c (x CHECK (x > 0)); PRAGMA ignore_check_constraints = ON;
+        INSERT INTO c VALUES (0); INSERT INTO t VALUES (1);
+        CREATE VIRTUAL TABLE f USING fts4(x, content=t)";
+    assert_eq!(database.session().execute_all(script), Ok(()));
+    database.reimport();
+    assert_eq!(database.rows(), [1]);
 }

@@ -85,7 +85,7 @@ impl SharedTransaction<'_> {
         self.watched.set_interrupt(caller, time);
         let mut guest = GroupMember {
             shared: self,
-            stream: Stream::new(self.database),
+            stream: Stream::new(&self.database.traffic.statistics),
             in_transaction: false,
             is_read_only: false,
             is_writing: false,

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::files::write_queue::lock;
+use crate::sync::lock;
 
 /// The number of slow statements to keep, and the maximum length of the SQL text kept for each
 /// statement.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use tokio::time::interval;
 
 use crate::failure::Failure;
-use crate::files::write_queue::lock;
 use crate::statements::session::Session;
+use crate::sync::lock;
 
 /// The default idle timeout for a write transaction. It is short because the transaction blocks
 /// other writers.

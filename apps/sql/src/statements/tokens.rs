@@ -1,5 +1,6 @@
 //! Splits SQL into words, quoted strings and punctuation, and skips comments.
 
+use crate::failure::Failure;
 use crate::statements::keywords::without_leading_comments;
 
 /// An iterator over the tokens of the remaining SQL text.
@@ -85,4 +86,18 @@ fn quoted_length(sql: &str, quote: &str) -> Option<usize> {
         length += sql[length + 1..].find(quote)? + 2;
     }
     Some(length)
+}
+
+/// Returns whether a valid statement is a `VACUUM`. SQLite's authorizer does not report this.
+///
+/// # Errors
+/// Returns an error for `VACUUM INTO`, which would write to another file.
+pub fn is_vacuum(sql: &str) -> Result<bool, Failure> {
+    let mut tokens = Tokens::of_statement(sql);
+    let is_vacuum = tokens.accept("VACUUM");
+    if is_vacuum && tokens.any(|token| token.eq_ignore_ascii_case("INTO")) {
+        let text = "VACUUM INTO cannot be used on a replicated database; download /file instead";
+        return Err(Failure::new("SQLITE_AUTH", text));
+    }
+    Ok(is_vacuum)
 }

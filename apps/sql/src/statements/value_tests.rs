@@ -7,8 +7,8 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::types::Value;
 use serde_json::json;
 
-use crate::files::write_queue::lock;
 use crate::statements::session_tests::{Database, pipeline};
+use crate::sync::lock;
 
 const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
 

@@ -5,12 +5,10 @@
 //! Writes need no read barrier, because each entry records the database state that it is based on.
 //! If that state is outdated, the state machine rejects the entry.
 
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -18,14 +16,16 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::OpenFile;
 use crate::files::pages::{Page, PagesError, Stamp};
-use crate::files::write_queue::{WritePermit, lock};
+use crate::files::write_queue::WritePermit;
 use crate::service::Service;
 use crate::state::receipts::Receipt;
 use crate::statements::call::Call;
+use crate::statements::call_queue::{Outcome, QueuedCall};
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::Client;
 use crate::statements::pool::Role;
 use crate::statements::shared::{Exit, SharedResponse, SharedTransaction};
+use crate::sync::lock;
 
 /// The time after which no more requests are added to a shared transaction.
 const JOINING: Duration = Duration::from_millis(20);
@@ -33,26 +33,6 @@ const JOINING: Duration = Duration::from_millis(20);
 const ANSWERS_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of retries for a request that conflicts with changes from other replicas.
 const CONFLICTS_MAX: u32 = 10;
-
-/// The requests that are waiting for a database's writer.
-#[derive(Default)]
-pub struct Queue(Mutex<Calls>);
-
-#[derive(Default)]
-struct Calls {
-    waiting: VecDeque<QueuedCall>,
-    has_writer: bool,
-}
-
-struct QueuedCall {
-    call: Arc<Call>,
-    outcome: oneshot::Sender<Outcome>,
-    is_alone: bool,
-    conflicts: u32,
-}
-
-/// The response to a request, or `None` if the request had no effect and must be run in a session.
-type Outcome = Result<Option<Bytes>, Failure>;
 
 /// Runs a request on the database's writer. Returns the response, or `None` if the request had no
 /// effect and must be run in a session.
@@ -77,52 +57,6 @@ pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<C
     let outcome = answered.await;
     database.traffic.pace_response().await;
     outcome.map_err(Failure::unknown)?
-}
-
-impl Queue {
-    /// Enqueues a request. Returns whether a writer must be started.
-    fn add(&self, call: QueuedCall) -> bool {
-        let mut calls = lock(&self.0);
-        calls.waiting.push_back(call);
-        !std::mem::replace(&mut calls.has_writer, true)
-    }
-
-    /// Returns whether more requests are waiting for the writer. If none are, the writer exits, and
-    /// the next request starts a new writer.
-    fn has_more(&self) -> bool {
-        let mut calls = lock(&self.0);
-        calls.has_writer = !calls.waiting.is_empty();
-        calls.has_writer
-    }
-
-    /// Dequeues the next request if it satisfies `fits`. Requests whose clients have disconnected
-    /// are dropped.
-    fn next_if(&self, fits: impl FnOnce(&mut QueuedCall) -> bool) -> Option<QueuedCall> {
-        let waiting = &mut lock(&self.0).waiting;
-        while waiting
-            .pop_front_if(|queued| queued.outcome.is_closed())
-            .is_some()
-        {}
-        waiting.pop_front_if(fits)
-    }
-
-    /// Requeues calls at the front.
-    fn put_back(&self, calls: impl DoubleEndedIterator<Item = QueuedCall>) {
-        let waiting = &mut lock(&self.0).waiting;
-        calls.rev().for_each(|call| waiting.push_front(call));
-    }
-
-    /// Returns the number of queued calls.
-    pub fn count(&self) -> usize {
-        lock(&self.0).waiting.len()
-    }
-}
-
-impl QueuedCall {
-    fn end(self, outcome: Outcome) {
-        // The client may have disconnected.
-        drop(self.outcome.send(outcome));
-    }
 }
 
 struct Writer {
@@ -157,10 +91,7 @@ impl Writer {
             // affected requests fail with an unknown outcome.
             let serve = AssertUnwindSafe(|| self.serve_group());
             if let Ok(Err(failure)) = catch_unwind(serve) {
-                let waiting = std::mem::take(&mut lock(&queue.0).waiting);
-                waiting
-                    .into_iter()
-                    .for_each(|queued| queued.end(Err(failure.clone())));
+                queue.fail_all(&failure);
             }
         }
     }
@@ -169,7 +100,7 @@ impl Writer {
     fn serve_group(&self) -> Result<(), Failure> {
         let file = self.database.open_verified()?;
         let turn = self.service.acquire_write_permit(&file)?;
-        let client = file.pool.take(&file, Role::Writer)?;
+        let client = file.connect(Role::Writer)?;
         let mut group = Group::default();
         let ending = self.run_group(&file, &client, &turn, &mut group);
         roll_back(&lock(&client.connection));

@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::statements::ClientQueues;
+use crate::statements::queues::ClientQueues;
 use crate::statements::session_tests::{Database, send_request};
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
@@ -89,7 +89,7 @@ fn rollback_does_not_affect_other_calls() {
             "COMMIT",
         ],
         &["INSERT INTO s VALUES (3), ('text')"],
-        &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(40000000)"],
+        &["INSERT INTO t VALUES (4), (4) RETURNING zeroblob(33600000)"],
         // This request's second transaction causes the request to be retried in a session, although
         // its first transaction has already run in the shared transaction.
         &["INSERT INTO t VALUES (5)", "INSERT INTO t VALUES (6)"],

@@ -1,12 +1,15 @@
 //! Tests TLS and shutdown.
 
+use std::fs;
 use std::io::{Read, Write, read_to_string};
 use std::net::TcpStream;
 
-use crate::common::archived::{Archived, eventually};
-use crate::common::program::Program;
-use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 use apps_common::Connector;
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::data_dir::ensure;
+use crate::common::program::{Program, free_address};
+use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
 const SQL: &str = env!("CARGO_BIN_EXE_sql");
 const BODY: &str =
@@ -65,4 +68,45 @@ fn sigterm_completes_a_slow_request_without_blocking_the_cluster() {
         let response = read_to_string(slow).unwrap();
         assert!(response.contains(OK), "{response}");
     });
+}
+
+#[test]
+fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
+    let cluster = Archived::new(SQL, 1);
+    let (old, new) = ("Authorization: Bearer old", "Authorization: Bearer new");
+    for (tokens, expected) in [("old", [200, 401]), ("new\nold\n", [200, 200])] {
+        fs::write(cluster.path("tokens"), tokens).unwrap();
+        let mut sql = cluster.serve_one(1, &["--token-file=tokens"]);
+        eventually(|| {
+            let request = format!("GET /v1/policy HTTP/1.0\r\n{old}\r\n\r\n");
+            let response = sql.exchange(&request);
+            ensure(response.contains(r#""require_auth":true"#), response)
+        });
+        let statuses = [old, new].map(|it| sql.status("GET /v1/policy", &["Host: localhost", it]));
+        assert_eq!(statuses, expected.map(Some));
+        sql.terminate();
+    }
+    let listen = format!("--listen={}", free_address());
+    let error = cluster.run_for(1, &["serve", &listen]).unwrap_err();
+    assert!(error.contains("requires authentication"), "{error}");
+}
+
+#[test]
+fn tokens_are_required_only_once_all_replicas_have_one() {
+    let cluster = Archived::new(SQL, 2);
+    let mut replicas = cluster.serve(&[]);
+    eventually(|| write(&Connector::default(), &replicas[0]));
+    fs::write(cluster.path("tokens"), "secret").unwrap();
+    let request = "POST /v1/policy HTTP/1.0\r\nAuthorization: Bearer secret\r\n\
+                   Content-Length: 21\r\n\r\n{\"require_auth\":true}";
+    for (id, expected) in [(1, "replica 2 is unreachable"), (2, " 200 OK")] {
+        replicas[id - 1].terminate();
+        replicas[id - 1] = cluster.serve_one(id as u64, &["--token-file=tokens"]);
+        eventually(|| {
+            cluster.run(&["move-leader", "1"])?;
+            let response = replicas[0].exchange(request);
+            assert!(id == 2 || !response.contains(" 200 OK"), "{response}");
+            ensure(response.contains(expected), response)
+        });
+    }
 }

@@ -17,7 +17,7 @@ fn drizzle_migration_takes_effect_on_open_connections() {
     let database =
         database_with("CREATE TABLE p (id INTEGER PRIMARY KEY); INSERT INTO p VALUES (7)");
     let mut other = database.session();
-    assert_eq!(code(&mut other, "INSERT INTO t VALUES ('7')"), None);
+    assert_eq!(code(&mut other, "INSERT INTO t VALUES (7)"), None);
     let alter =
         r#"ALTER TABLE `t` ALTER COLUMN "x" TO "x" integer NOT NULL DEFAULT 7 REFERENCES p(id);"#;
     for result in database.call(&["BEGIN", alter, "COMMIT"]) {
@@ -63,7 +63,7 @@ fn new_default_does_not_change_existing_rows() {
 fn indexes_follow_the_new_type_and_collation() {
     for definition in ["TEXT COLLATE NOCASE", "INTEGER", "REAL"] {
         database_with(&format!(
-            "INSERT INTO t VALUES ('a'), ('B'), (10), ('9'), (1.0), (9007199254740993);
+            "INSERT INTO t VALUES ('a'), ('B'), ('c'), (x'00');
              CREATE INDEX i ON t (x); CREATE INDEX j ON t (typeof(x)) WHERE x > 5;
              CREATE TABLE u (x, y, PRIMARY KEY (y)) WITHOUT ROWID; INSERT INTO u SELECT x, x FROM t;
              ALTER TABLE t ALTER COLUMN x TO x {definition};
@@ -83,7 +83,7 @@ fn triggers_are_kept_but_not_fired() {
 }
 
 #[test]
-fn conversion_does_not_run_foreign_key_actions() {
+fn change_that_would_convert_values_is_rejected() {
     let database = database_with(
         "CREATE TABLE p (k INTEGER UNIQUE); CREATE TABLE c (k REFERENCES p (k) ON UPDATE SET NULL);
          INSERT INTO p VALUES (7); INSERT INTO c VALUES (7);
@@ -96,10 +96,14 @@ fn conversion_does_not_run_foreign_key_actions() {
         send_request(&mut client, "SELECT count(k) FROM c"),
         Ok(vec![1])
     );
-    assert!(result.unwrap_err().message.contains("ON UPDATE"));
-    assert_eq!(code(&mut client, "PRAGMA foreign_keys = OFF"), None);
-    assert_eq!(code(&mut client, alter), None);
-    assert_eq!(send_request(&mut client, "SELECT k FROM c"), Ok(vec![7]));
+    assert!(result.unwrap_err().message.contains("would convert"));
+    // SQLite stores this value as an integer, so it would become '7'.
+    let real = "CREATE TABLE r (x REAL); INSERT INTO r VALUES (7.0)";
+    assert_eq!(client.execute_all(real), Ok(()));
+    for new in ["TEXT", "BLOB"] {
+        let alter = format!("ALTER TABLE r ALTER COLUMN x TO x {new}");
+        assert!(code(&mut client, &alter).is_some(), "{alter}");
+    }
 }
 
 #[test]

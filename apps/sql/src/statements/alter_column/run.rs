@@ -1,8 +1,9 @@
-//! libSQL's `ALTER TABLE table ALTER COLUMN column TO definition`, which drizzle-kit generates.
+//! Replaces the definition in the schema, as <https://sqlite.org/lang_altertable.html> describes
+//! for changes that keep the storage layout.
 //!
-//! The definition is replaced in the schema, as <https://sqlite.org/lang_altertable.html> describes
-//! for changes that keep the storage layout. Unlike in libSQL, the existing rows are converted and
-//! checked, because a backup that fails SQLite's integrity check could not be imported.
+//! libSQL leaves the rows unchecked. Here, the change is rejected unless every existing value stays
+//! the same and satisfies the new definition. Converting values would bypass the triggers that
+//! maintain full-text indexes and other derived data.
 
 use std::path::Path;
 
@@ -12,6 +13,7 @@ use rusqlite::vtab::escape_double_quote;
 use rusqlite::{Batch, Connection, OptionalExtension};
 
 use crate::failure::Failure;
+use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
 use crate::statements::client::HookState;
 use crate::statements::sandbox;
@@ -24,35 +26,7 @@ const LAYOUT: &str = "SELECT json_group_array(json_array(
     LEFT JOIN pragma_table_xinfo(s.name) c
     LEFT JOIN pragma_index_xinfo(s.name) i ON i.key AND coalesce(c.cid, 0) = 0";
 
-/// A parsed `ALTER COLUMN` statement.
-#[derive(Clone, Debug)]
-pub struct AlterColumn {
-    table: String,
-    column: String,
-    definition: String,
-}
-
 impl AlterColumn {
-    /// Parses the first statement of `sql`. Returns it and the remaining text, or `None` if it is
-    /// not an `ALTER COLUMN`.
-    pub fn parse(sql: &str) -> Option<(Self, &str)> {
-        let mut tokens = Tokens::of_statement(sql);
-        (tokens.accept("ALTER") && tokens.accept("TABLE")).then_some(())?;
-        let mut table = tokens.identifier()?;
-        if table.eq_ignore_ascii_case("main") && tokens.accept(".") {
-            table = tokens.identifier()?;
-        }
-        (tokens.accept("ALTER") && tokens.accept("COLUMN")).then_some(())?;
-        let column = tokens.identifier()?;
-        let definition = tokens.accept("TO").then(|| tokens.list_item().to_owned())?;
-        let statement = Self {
-            table,
-            column,
-            definition,
-        };
-        matches!(tokens.next(), None | Some(";")).then_some((statement, tokens.0))
-    }
-
     /// Runs the statement atomically in the connection's write transaction.
     ///
     /// # Errors
@@ -119,17 +93,21 @@ impl AlterColumn {
         let run_as_client = |sql: &str| hooks.for_client(|| connection.execute_batch(sql));
         // Rows that predate an `ADD COLUMN` store no value, so they would take on the new default.
         run_as_client(&rewrite)?;
+        // Every conversion changes the type of a value.
+        let types = format!(
+            r#"SELECT json_group_object(type, count) FROM
+                (SELECT typeof("{column}") AS type, count(*) AS count FROM "{table}" GROUP BY 1)"#
+        );
+        let types = || hooks.for_client(|| connection.query_row(&types, [], |row| row.get(0)));
+        let before: String = types()?;
         let write = || self.write_schema(connection, schema);
         without(connection, SQLITE_DBCONFIG_DEFENSIVE, write)?;
-        let total_before = connection.total_changes();
         // Indexes depend on the column's type and collation.
         run_as_client(&format!(r#"REINDEX main."{table}"; {rewrite}"#))?;
-        // SQLite treats a converted key as a new key, so `ON UPDATE SET NULL` would erase the
-        // references to it. Only the total includes the rows that such actions change.
-        if connection.total_changes() - total_before > connection.changes() {
+        if types()? != before {
             return Err(error(format!(
-                "converting column {} would run the ON UPDATE action of a foreign key; run the \
-                 statement after PRAGMA foreign_keys = OFF",
+                "cannot change the type of column {}, because that would convert existing values; \
+                 copy the rows to a new table instead",
                 self.column
             )));
         }
