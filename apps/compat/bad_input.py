@@ -86,7 +86,7 @@ def logs(three):
         (line({}, now), 400, "at least one label"),
         (line(app, now + 3_600_000_000_000), 400, "timestamp too new"),
         (line(app, 5), 400, "too old"),
-        (line(app, "soon"), 400, "invalid timestamp"),
+        (line(app, "soon"), 400, "malformed entry or timestamp"),
         (line(app, now, "x" * 300_000), 400, "(limit: 262144)"),
         (line(app, now, "x" * 8_388_608), 413, "(limit: 8388608 bytes)"),
         (b"{", 400, "EOF"),

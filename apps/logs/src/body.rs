@@ -1,7 +1,9 @@
 //! Reads request bodies with limits on size, memory and time.
 
 use std::io::Read;
+use std::time::Duration;
 
+use apps_common::HTTP_TIMEOUT;
 use axum::body::Body;
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -11,8 +13,9 @@ use tokio::time::timeout;
 
 use crate::error::HttpError;
 use crate::memory::MemoryPermit;
-use crate::port::IO_TIMEOUT;
 
+/// The timeout for receiving a message.
+pub const IO_TIMEOUT: Duration = HTTP_TIMEOUT;
 /// The maximum size of a push request in bytes, after decompression.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 

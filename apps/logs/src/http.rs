@@ -49,7 +49,7 @@ impl Client {
             .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
         let metrics = Metrics::new(dir.path());
         let started = (replica.unwrap(), ArchiveHandle::default(), metrics);
-        let service = Service::new(started, local, keep);
+        let service = Service::new(started, local, keep.into());
         let router = router(Arc::clone(&service), users);
         Self {
             service,
@@ -216,11 +216,14 @@ async fn metadata_does_not_create_streams() {
     assert_eq!(client.push(&body).await.0, 204);
 
     let answer = client.get("series").await;
-    assert_eq!(answer["data"], json!([{ "app": "mail" }]));
+    assert_eq!(
+        answer["data"],
+        json!([{ "app": "mail", "service_name": "mail" }])
+    );
     let query = "query_range?query={app=%22mail%22}|trace_id=%227%22";
     let answer = client.get(query).await;
     let expected = json!([{
-        "stream": { "app": "mail", "detected_level": "unknown", "trace_id": "7" },
+        "stream": { "app": "mail", "service_name": "mail", "detected_level": "unknown", "trace_id": "7" },
         "values": [[(now - 2).to_string(), "7"]],
     }]);
     assert_eq!(answer["data"]["result"], expected);
@@ -237,7 +240,7 @@ async fn metadata_does_not_create_streams() {
     let metadata =
         |id| json!({ "structuredMetadata": { "detected_level": "unknown", "trace_id": id } });
     let expected = json!([{
-        "stream": { "app": "mail" },
+        "stream": { "app": "mail", "service_name": "mail" },
         "values": [
             [now.to_string(), "none", { "structuredMetadata": { "detected_level": "unknown" } }],
             [(now - 1).to_string(), "8", metadata("8")],
@@ -273,7 +276,7 @@ async fn grafana_histogram_queries_work() {
 
     let query = "rate({app=%22mail%22}[2s])";
     let answer = client.get(&format!("query?query={query}&time={now}")).await;
-    let metric = json!({ "app": "mail", "detected_level": "unknown" });
+    let metric = json!({ "app": "mail", "detected_level": "unknown", "service_name": "mail" });
     let result = json!([{ "metric": metric, "value": [seconds(0), "1"] }]);
     assert_eq!(
         answer["data"],
@@ -352,7 +355,10 @@ async fn query_is_read_from_the_url_or_a_form() {
     let (_, answer) = client.post("query_range", &form, query).await;
     assert_eq!(texts(&serde_json::from_str(&answer).unwrap()), ["web"]);
     let (_, answer) = client.post("series", &form, b"match[]={app=\"web\"}").await;
-    assert!(answer.contains(r#"[{"app":"web"}]"#), "{answer}");
+    assert!(
+        answer.contains(r#"[{"app":"web","service_name":"web"}]"#),
+        "{answer}"
+    );
     let (_, answer) = client.post("label/app/values", &form, query).await;
     assert!(answer.contains(r#"["web"]"#), "{answer}");
     // A missing or ignored query would select all lines.

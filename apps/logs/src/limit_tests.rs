@@ -109,9 +109,13 @@ async fn identical_syslog_messages_are_all_stored() {
     assert_eq!(client.texts().await, ["sent", "sent"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn idle_clients_are_disconnected() {
     let client = Client::new();
+    // Until the cluster has a policy, requests wait for the replica, which uses real time.
+    assert!(relp(&client, "first").await);
+    client.texts().await;
+    tokio::time::pause();
     let half_a_body = format!("{PUSH}Content-Length: 100\r\n\r\nhalf");
     let idle = "GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for sent in ["", PUSH, &half_a_body, idle, "1 syslog 100 half"] {

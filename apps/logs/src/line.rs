@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
+use sha2::{Digest, Sha256};
 
 /// Nanoseconds since the Unix epoch.
 pub type Time = u64;
@@ -12,6 +13,9 @@ pub type Time = u64;
 /// The latest time that can be queried, which is in the year 2262. Adding two times up to this
 /// limit does not overflow.
 pub const TIME_MAX: Time = i64::MAX as Time;
+
+/// The timestamp of a line that could not be parsed, which validation rejects.
+pub const MALFORMED_TIME: Time = Time::MAX;
 
 /// The memory limit for the labels of one stream. The size is limited because chunk files store the
 /// labels with each line.
@@ -179,4 +183,12 @@ impl Line {
             record: Arc::default(),
         }
     }
+}
+
+/// Derives an idempotency key from `content`.
+pub fn name(content: &[u8]) -> [u8; 16] {
+    let hash = Sha256::digest(content);
+    hash[..16]
+        .try_into()
+        .expect("SHA-256 should have at least 16 bytes")
 }

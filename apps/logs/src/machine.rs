@@ -11,12 +11,12 @@ use little_raft::raw::{
     Snapshot,
 };
 use serde::{Deserialize, Serialize};
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 use crate::blocks::ChunkFile;
 use crate::files::{ChunkStore, State};
 use crate::line::{Batch, Line};
-use crate::logs::{Logs, Retention};
+use crate::logs::{Logs, Policy, PolicyChange};
 
 /// The maximum number of commands by which a tail client may lag behind the state machine.
 const TAIL_CAPACITY: usize = 1024;
@@ -27,23 +27,28 @@ pub const SAVE_EVERY: u64 = 50_000;
 /// keys and can be larger than a chunk.
 const SAVE_EVERY_CHUNKS: usize = 4;
 
-/// A replicated command: batches from one client, to be added in order.
+/// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Push {
-    /// The batches.
-    pub batches: Vec<Batch>,
-    /// The retention policy to apply.
-    pub keep: Retention,
+pub enum Command {
+    /// Adds batches from one client, in order.
+    Push {
+        /// The batches.
+        batches: Vec<Batch>,
+        /// The policy that the cluster adopts if it has none yet.
+        initial: Policy,
+    },
+    /// Changes the policy, and applies the new retention.
+    SetPolicy(PolicyChange),
 }
 
-impl Push {
+impl Command {
     /// Serializes the command.
     pub fn to_bytes(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("command should serialize")
     }
 }
 
-/// The result of a [`Push`].
+/// The result of a [`Command`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushResult {
     /// The number of lines that were added.
@@ -51,6 +56,8 @@ pub struct PushResult {
     /// The index of the batch whose new streams exceeded the label budget, if any. Later batches
     /// were skipped.
     pub rejected_batch: Option<usize>,
+    /// The policy after the command.
+    pub policy: Policy,
 }
 
 /// The state machine. New lines are held in memory until they are saved to files. In the meantime,
@@ -77,6 +84,8 @@ pub struct LocalState {
     pub disk: DiskSpace,
     /// Publishes new lines.
     pub new_lines: broadcast::Sender<Arc<[Line]>>,
+    /// Publishes the policy.
+    pub policy: watch::Sender<Option<Policy>>,
 }
 
 impl Default for LocalState {
@@ -84,6 +93,7 @@ impl Default for LocalState {
         Self {
             disk: DiskSpace::default(),
             new_lines: broadcast::Sender::new(TAIL_CAPACITY),
+            policy: watch::Sender::default(),
         }
     }
 }
@@ -108,6 +118,7 @@ impl Machine {
 
     /// Connects the state machine to a service.
     pub fn with_local(self, local: LocalState) -> Self {
+        local.policy.send_replace(self.logs.policy);
         Self { local, ..self }
     }
 }
@@ -118,26 +129,54 @@ impl RawStateMachine for Machine {
     type Response = PushResult;
     type Snapshot = View;
 
-    /// Commands are kept as serialized [`Push`] values. Decoding a command of up to 16 MiB
+    /// Commands are kept as serialized [`Command`] values. Decoding a command of up to 16 MiB
     /// allocates every line in it, which is too expensive to repeat for each proposal.
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    /// The `policy` subcommand receives its response from another process.
+    const RESPONSE_ENCODING: Option<Encoding<PushResult>> = Some(Encoding {
+        encode: |result| {
+            postcard::to_stdvec(result)
+                .map(Into::into)
+                .map_err(io::Error::other)
+        },
+        decode: |bytes| postcard::from_bytes(&bytes).map_err(io::Error::other),
+    });
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
         let now = unix_nanos(context.time);
         // Fail instead of skipping a command that cannot be decoded. A replica with a newer version
         // may be able to apply the command, so skipping it would make the replicas diverge.
-        let push: Push = postcard::from_bytes(&command).map_err(|error| {
+        let command = postcard::from_bytes(&command).map_err(|error| {
             let text = format!(
                 "cannot decode the command: {error}; upgrade this replica to a newer version"
             );
             io::Error::new(io::ErrorKind::Unsupported, text)
         })?;
+        let (batches, policy) = match command {
+            Command::Push { batches, initial } => (batches, self.logs.policy.unwrap_or(initial)),
+            // Printing the policy must neither initialize it nor remove lines.
+            Command::SetPolicy(change) if change == PolicyChange::default() => {
+                let policy = self.logs.policy.unwrap_or_default();
+                return Ok(PushResult {
+                    policy,
+                    ..PushResult::default()
+                });
+            }
+            // The empty batch applies the retention.
+            Command::SetPolicy(change) => {
+                let policy = self.logs.policy.unwrap_or_default().with(change);
+                (vec![Batch::default()], policy)
+            }
+        };
+        if self.logs.policy.replace(policy) != Some(policy) {
+            self.local.policy.send_replace(Some(policy));
+        }
         let size = self.logs.size();
         let (mut added, mut rejected_batch) = (Vec::new(), None);
-        for (index, mut batch) in push.batches.into_iter().enumerate() {
+        for (index, mut batch) in batches.into_iter().enumerate() {
             let admitted = self.logs.admit(&mut batch);
             // `push` also applies the retention policy, which frees part of the label budget.
-            added.extend(self.logs.push(now, batch, push.keep));
+            added.extend(self.logs.push(now, batch, policy.keep));
             if admitted.is_err() {
                 rejected_batch = Some(index);
                 break;
@@ -152,6 +191,7 @@ impl RawStateMachine for Machine {
         Ok(PushResult {
             lines: added.len() as u64,
             rejected_batch,
+            policy,
         })
     }
 
@@ -172,6 +212,7 @@ impl RawStateMachine for Machine {
                     .iter()
                     .for_each(|file| file.remove())
             })?;
+        self.local.policy.send_replace(logs.policy);
         self.logs = logs;
         Ok(())
     }

@@ -19,6 +19,8 @@ mod memory;
 mod otlp;
 mod params;
 mod parquet;
+mod permits;
+mod policy;
 mod port;
 mod push;
 mod query;
@@ -41,6 +43,7 @@ mod tenant;
 mod tenant_tests;
 #[cfg(test)]
 mod tests;
+mod text;
 mod users;
 
 use std::error::Error;
@@ -59,8 +62,9 @@ use axum::routing::{any, get, post};
 use clap::Parser;
 use mimalloc::MiMalloc;
 
-use crate::logs::Retention;
+use crate::logs::PolicyChange;
 use crate::machine::Machine;
+use crate::policy::{PolicyOptions, RetentionFlags};
 use crate::port::Server;
 use crate::service::Service;
 use crate::users::Users;
@@ -72,7 +76,6 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Loki's default port.
 const PORT: u16 = 3100;
-const HOUR: u64 = 3_600 * 1_000_000_000;
 
 /// A replicated log store with a total order of lines, for Loki, OpenTelemetry and rsyslog clients.
 #[derive(Parser)]
@@ -86,13 +89,11 @@ enum Options {
         replica: Box<ReplicaOptions>,
         #[command(flatten)]
         web: WebOptions,
-        /// Retention period in hours
-        #[arg(long, default_value_t = 168, help_heading = "Retention")]
-        retention_hours: u64,
-        /// Maximum uncompressed size of all lines in MiB. The oldest lines are removed first
-        #[arg(long, default_value_t = 10_240, help_heading = "Retention")]
-        retention_mib: u64,
-        /// Require authentication, using a file with one NAME:PASSWORD per line. Syslog has no
+        /// The retention of a new cluster. Use `policy` to change it later
+        #[command(flatten)]
+        retention: RetentionFlags,
+        /// Require authentication, using a file with one NAME:PASSWORD per line, or
+        /// NAME[TENANT|...]:PASSWORD to limit a user to these tenants. Syslog has no
         /// authentication, so with this option syslog connections are accepted only from loopback
         /// addresses
         #[arg(long, help_heading = "Client API")]
@@ -129,6 +130,8 @@ enum Options {
         #[arg(long, requires = "cert")]
         key: Option<PathBuf>,
     },
+    /// Print or change the cluster's retention, and whether it requires authentication
+    Policy(PolicyOptions),
     #[command(flatten)]
     Admin(AdminCommand),
     /// Skip a poison entry that stops the replicas each time they start
@@ -151,20 +154,22 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         Options::Serve {
             replica,
             web,
-            retention_hours,
-            retention_mib,
+            retention,
             user_file,
         } => {
-            let keep = Retention {
-                age: retention_hours.saturating_mul(HOUR),
-                bytes: retention_mib.saturating_mul(1 << 20),
-            };
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
-            serve(&replica, &web, keep, users).await?;
+            serve(
+                &replica,
+                &web,
+                retention.change(Some(users.is_some())),
+                users,
+            )
+            .await?;
         }
+        Options::Policy(options) => options.run().await?,
         Options::Admin(command) => command.run::<Machine>()?,
         Options::Skip(options) => options.run()?,
-        Options::Archive(command) => command.run()?,
+        Options::Archive(command) => command.run::<Machine>()?,
         Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
             query,
@@ -188,14 +193,14 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
 async fn serve(
     options: &ReplicaOptions,
     web: &WebOptions,
-    keep: Retention,
+    flags: PolicyChange,
     users: Option<Users>,
 ) -> Result<(), Box<dyn Error>> {
     let tls = Acceptor::new(&options.tls)?;
     let listener = bind(&options.listen).await?;
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
-    let service = Service::start(options, keep)?;
+    let service = Service::start(options, flags)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving, options)?;
     let has_auth = users.is_some();
     let server = Server {
@@ -219,15 +224,22 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
         .route("/index/stats", any(query::size))
         .route("/tail", get(tail::tail))
         .route("/status/buildinfo", get(status::version));
-    let mut router = Router::new()
+    let router = Router::new()
         .nest("/loki/api/v1", api)
         .route("/otlp/v1/logs", post(otlp::export))
         .route("/metrics", get(status::metrics));
-    if let Some(users) = users {
-        router = router.layer(from_fn_with_state(Arc::new(users), users::check));
-    }
-    // Readiness probes need no authentication.
-    let router = router.route("/ready", get(status::ready));
+    let router = match users {
+        // Readiness probes need no authentication.
+        Some(users) => router
+            .layer(from_fn_with_state(Arc::new(users), users::check))
+            .route("/ready", get(status::ready)),
+        None => router
+            .route("/ready", get(status::ready))
+            .layer(from_fn_with_state(
+                Arc::clone(&service),
+                users::check_anonymous,
+            )),
+    };
     let track = from_fn_with_state(Arc::clone(&service.metrics), Metrics::track);
     router.layer(track).with_state(service)
 }

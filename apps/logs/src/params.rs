@@ -106,13 +106,19 @@ impl Params {
     /// Returns the requested time range, which defaults to the last hour.
     pub fn times(&self, now: Time) -> Result<Range<Time>, HttpError> {
         let end = self.get("end").map_or(Ok(now + SECOND), time)?;
-        let hour_before = end.saturating_sub(3_600 * SECOND);
-        let start = self.get("start").map_or(Ok(hour_before), time)?;
+        let since = self.get("since").map_or(Some(3_600 * SECOND), duration);
+        let since =
+            since.ok_or_else(|| HttpError::bad("invalid since; expected a duration such as 1h"))?;
+        // As in Loki, an end in the future does not move the default start.
+        let start = (self.get("start")).map_or(Ok(end.min(now).saturating_sub(since)), time)?;
         Ok(start..end)
     }
 
     /// Returns the requested time range, which is unbounded by default.
-    pub fn times_or_all(&self) -> Result<Range<Time>, HttpError> {
+    pub fn times_or_all(&self, now: Time) -> Result<Range<Time>, HttpError> {
+        if self.get("since").is_some() {
+            return self.times(now);
+        }
         let start = self.get("start").map_or(Ok(0), time)?;
         Ok(start..self.get("end").map_or(Ok(TIME_MAX), time)?)
     }
@@ -184,7 +190,7 @@ mod tests {
     use super::*;
 
     fn times(form: &str) -> Result<Range<Time>, HttpError> {
-        Params::parse(form.as_bytes()).times(0)
+        Params::parse(form.as_bytes()).times(TIME_MAX)
     }
 
     #[test]

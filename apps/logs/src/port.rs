@@ -6,16 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_common::{Acceptor, HTTP_TIMEOUT, Io, LogThrottle, Port, serve_http, shutdown};
+use apps_common::{Acceptor, Io, LogThrottle, Port, serve_http, shutdown};
 use axum::Router;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::timeout;
 
+use crate::body::IO_TIMEOUT;
 use crate::relp;
 use crate::service::Service;
 
-/// The timeout for receiving a message.
-pub const IO_TIMEOUT: Duration = HTTP_TIMEOUT;
 /// The maximum size of the request headers in bytes. This limit also applies to unauthenticated
 /// clients.
 const HEAD_BYTES_MAX: usize = 128 << 10;
@@ -64,14 +63,20 @@ impl Server {
         };
         if !first.is_ascii_digit() {
             serve_http(stream, disconnected, self.router, HEAD_BYTES_MAX).await;
-        } else if self.is_relp_local && !from.ip().to_canonical().is_loopback() {
+        } else if !from.ip().to_canonical().is_loopback() && !self.allows_anonymous().await {
             BROKEN.emit(format_args!(
-                "rejected RELP connection from {from}: with --user-file, RELP is accepted only \
-                 from loopback addresses"
+                "rejected RELP connection from {from}: RELP is accepted only from loopback \
+                 addresses, unless the cluster is known to require no authentication"
             ));
         } else if let Err(error) = relp::serve(&self.service, stream).await {
             self.service.metrics.count_error("relp", "closed");
             BROKEN.emit(format_args!("closing RELP connection from {from}: {error}"));
         }
+    }
+
+    async fn allows_anonymous(&self) -> bool {
+        !self.is_relp_local
+            && self.service.catch_up().await.is_ok()
+            && !self.service.policy().requires_auth
     }
 }

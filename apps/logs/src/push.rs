@@ -8,14 +8,16 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use prost::Message;
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::body::{self, BODY_BYTES_MAX, decompress, header_value};
 use crate::error::HttpError;
-use crate::line::{Labels, Record, Streams, Time};
+use crate::line::{Labels, MALFORMED_TIME, Record, Streams, Time};
 use crate::logql::Query;
 use crate::service::Service;
 use crate::store::store;
 use crate::tenant::Tenant;
+use crate::text::{json_text, lossy, lossy_json};
 
 /// Stores the lines of a push request.
 pub async fn push(
@@ -59,33 +61,77 @@ struct JsonPush {
 
 #[derive(Deserialize)]
 struct JsonStream {
-    stream: Labels,
-    values: Vec<JsonLine>,
+    stream: Value,
+    values: Vec<Value>,
 }
 
-/// The timestamp in nanoseconds, the text, and optional metadata.
-#[derive(Deserialize)]
-struct JsonLine(String, String, #[serde(default)] BTreeMap<String, String>);
+/// The labels from which Loki derives `service_name`, in order of preference.
+const SERVICE_LABELS: [&str; 14] = [
+    "service_name",
+    "service",
+    "app",
+    "application",
+    "app_name",
+    "name",
+    "app_kubernetes_io_name",
+    "container",
+    "container_name",
+    "k8s_container_name",
+    "component",
+    "workload",
+    "job",
+    "k8s_job_name",
+];
+
+/// Drops empty labels and adds `service_name`, as Loki does. A stream without labels stays invalid.
+fn stream_labels(labels: impl IntoIterator<Item = (String, String)>) -> Labels {
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    let mut labels = BTreeMap::from_iter(labels);
+    if !labels.is_empty() {
+        let service = SERVICE_LABELS.iter().find_map(|name| labels.get(*name));
+        let service = service.map_or("unknown_service", String::as_str).to_owned();
+        labels.insert(SERVICE_LABELS[0].to_owned(), service);
+    }
+    labels.into()
+}
 
 fn from_json(body: &[u8]) -> Result<Streams, HttpError> {
-    let push: JsonPush = serde_json::from_slice(body).map_err(HttpError::bad)?;
+    let push: JsonPush = serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad)?;
     let stream = |JsonStream { stream, values }| {
-        let line = |JsonLine(time, text, more)| {
-            let bad = |_| {
-                HttpError::bad(format!(
-                    "invalid timestamp {time:?}; expected Unix time in nanoseconds"
-                ))
-            };
-            Ok(Record {
-                time: time.parse().map_err(bad)?,
-                text,
-                metadata: stream.metadata(more),
-            })
+        let labels = stream_labels(pairs(stream));
+        let malformed = || Record {
+            time: MALFORMED_TIME,
+            ..Record::default()
         };
-        let lines: Result<_, HttpError> = values.into_iter().map(line).collect();
-        Ok((stream, lines?))
+        let line = |value| record(value, &labels).unwrap_or_else(malformed);
+        let lines = values.into_iter().map(line).collect();
+        (labels, lines)
     };
-    push.streams.into_iter().map(stream).collect()
+    Ok(push.streams.into_iter().map(stream).collect())
+}
+
+/// Parses an array of the timestamp in nanoseconds, the text, and optional metadata.
+fn record(line: Value, labels: &Labels) -> Option<Record> {
+    let Value::Array(fields) = line else {
+        return None;
+    };
+    let mut fields = fields.into_iter();
+    Some(Record {
+        time: json_text(fields.next()?).parse().ok()?,
+        text: json_text(fields.next()?),
+        metadata: labels.metadata(pairs(fields.next().unwrap_or_default())),
+    })
+}
+
+fn pairs(object: Value) -> impl Iterator<Item = (String, String)> {
+    let members = match object {
+        Value::Object(members) => Some(members),
+        _ => None,
+    };
+    members
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name, json_text(value)))
 }
 
 #[derive(Message)]
@@ -96,8 +142,8 @@ struct PushRequest {
 
 #[derive(Message)]
 struct StreamAdapter {
-    #[prost(string, tag = "1")]
-    labels: String,
+    #[prost(bytes = "vec", tag = "1")]
+    labels: Vec<u8>,
     #[prost(message, repeated, tag = "2")]
     entries: Vec<EntryAdapter>,
 }
@@ -106,8 +152,8 @@ struct StreamAdapter {
 struct EntryAdapter {
     #[prost(message, optional, tag = "1")]
     timestamp: Option<Timestamp>,
-    #[prost(string, tag = "2")]
-    line: String,
+    #[prost(bytes = "vec", tag = "2")]
+    line: Vec<u8>,
     #[prost(message, repeated, tag = "3")]
     structured_metadata: Vec<LabelPair>,
 }
@@ -122,10 +168,10 @@ struct Timestamp {
 
 #[derive(Message)]
 struct LabelPair {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    value: String,
+    #[prost(bytes = "vec", tag = "1")]
+    name: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
 }
 
 fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
@@ -133,15 +179,21 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
     let stream = |stream: StreamAdapter| {
         // Invalid labels are replaced by an empty label set, so that validation rejects only this
         // stream and not the whole request.
-        let labels = Query::labels(&stream.labels).unwrap_or_default();
+        let labels = Query::labels(&lossy(stream.labels)).unwrap_or_default();
+        let labels = stream_labels(
+            labels
+                .iter()
+                .map(|(name, value)| (name.into(), value.into())),
+        );
         let line = |entry: EntryAdapter| {
             let time = entry.timestamp.unwrap_or_default();
             let seconds = time.seconds.saturating_mul(1_000_000_000);
             let more = entry.structured_metadata.into_iter();
             Record {
                 time: seconds.saturating_add(time.nanos.into()).max(0) as Time,
-                text: entry.line,
-                metadata: labels.metadata(more.map(|label| (label.name, label.value))),
+                text: lossy(entry.line),
+                metadata: labels
+                    .metadata(more.map(|label| (lossy(label.name), lossy(label.value)))),
             }
         };
         let lines = stream.entries.into_iter().map(line).collect();
@@ -160,15 +212,15 @@ mod tests {
         let json = br#"{"streams": [{"stream": {"app": "mail"}, "values": [["5000000007", "sent"], ["6000000000", "lost", {"trace.id": "9", "app": "x"}]]}]}"#;
         let entry = |seconds, nanos, line: &str, structured_metadata| EntryAdapter {
             timestamp: Some(Timestamp { seconds, nanos }),
-            line: line.to_owned(),
+            line: line.into(),
             structured_metadata,
         };
         let more = [("trace.id", "9"), ("app", "x")].map(|(name, value)| LabelPair {
-            name: name.to_owned(),
-            value: value.to_owned(),
+            name: name.into(),
+            value: value.into(),
         });
         let stream = StreamAdapter {
-            labels: r#"{app="mail"}"#.to_owned(),
+            labels: r#"{app="mail"}"#.into(),
             entries: vec![
                 entry(5, 7, "sent", Vec::new()),
                 entry(6, 0, "lost", more.into()),
@@ -193,11 +245,7 @@ mod tests {
 
     #[test]
     fn invalid_bodies_are_rejected() {
-        for body in [
-            "",
-            "{}",
-            r#"{"streams": [{"stream": {}, "values": [["soon", "x"]]}]}"#,
-        ] {
+        for body in ["", "{}"] {
             assert!(from_json(body.as_bytes()).is_err(), "{body}");
         }
         assert!(from_protobuf(b"abc").is_err());

@@ -162,9 +162,10 @@ pub async fn format_query(
 fn requested_streams(
     logs: &Logs,
     params: &Params,
+    now: Time,
     is_canceled: IsCanceled<'_>,
 ) -> Result<Vec<StreamSize>, HttpError> {
-    Ok(logs.stream_sizes(params.times_or_all()?, params.streams()?, is_canceled)?)
+    Ok(logs.stream_sizes(params.times_or_all(now)?, params.streams()?, is_canceled)?)
 }
 
 async fn from_labels(
@@ -173,8 +174,9 @@ async fn from_labels(
     params: Params,
     list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
 ) -> HttpResult {
+    let now = service.time();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
-        let streams = requested_streams(logs, &params, is_canceled)?;
+        let streams = requested_streams(logs, &params, now, is_canceled)?;
         let labels = streams.iter().map(|stream| &*stream.labels);
         Ok(success(list(labels.collect())))
     };
@@ -223,8 +225,9 @@ pub async fn size(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
+    let now = service.time();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
-        let sizes = requested_streams(logs, &params, is_canceled)?;
+        let sizes = requested_streams(logs, &params, now, is_canceled)?;
         let entries: u64 = sizes.iter().map(|size| size.lines).sum();
         let bytes: u64 = sizes.iter().map(|size| size.bytes).sum();
         let streams = sizes.len();

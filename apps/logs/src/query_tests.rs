@@ -28,8 +28,10 @@ async fn results_contain_extracted_labels() {
     }
     let form = encode("{} | logfmt | ms > 5 | line_format `{{.ms}} ms`") + "&limit=1";
     let response = client.get(&format!("query_range?{form}")).await;
-    let stream =
-        json!({ "app": "shop", "app_extracted": "x", "detected_level": "unknown", "ms": "7" });
+    let stream = json!({
+        "app": "shop", "service_name": "shop",
+        "app_extracted": "x", "detected_level": "unknown", "ms": "7",
+    });
     let expected = json!([{ "stream": stream, "values": [[now.to_string(), "7 ms"]] }]);
     assert_eq!(response["data"]["result"], expected);
 
@@ -42,8 +44,8 @@ async fn results_contain_extracted_labels() {
         "structuredMetadata": { "detected_level": "unknown" },
         "parsed": { "app_extracted": "x", "ms": "7" },
     });
-    let expected =
-        json!([{ "stream": { "app": "shop" }, "values": [[now.to_string(), "7 ms", labels]] }]);
+    let stream = json!({ "app": "shop", "service_name": "shop" });
+    let expected = json!([{ "stream": stream, "values": [[now.to_string(), "7 ms", labels]] }]);
     assert_eq!(response["data"]["result"], expected);
 }
 
@@ -127,12 +129,67 @@ async fn tail_sends_pipeline_output_in_bounded_messages() {
     let url = format!("ws://{address}/loki/api/v1/tail?{}", encode(&query));
     let (mut socket, _) = connect_async(url).await.unwrap();
     push("y").await;
-    for (letter, lines) in [("x", 2), ("x", 1), ("y", 2), ("y", 1)] {
+    let mut letters = ["x", "x", "x", "y", "y", "y"].into_iter();
+    while letters.len() > 0 {
         let message = timeout(Duration::from_secs(60), socket.next()).await;
         let message = message.unwrap().unwrap().unwrap().into_data();
         let stream = &serde_json::from_slice::<Value>(&message).unwrap()["streams"][0];
         assert_eq!(stream["stream"]["ms"], "7");
-        assert_eq!(stream["values"].as_array().unwrap().len(), lines);
-        assert!(stream["values"][0][1] == letter.repeat(600_000));
+        // A message also ends with its time slice.
+        let values = stream["values"].as_array().unwrap();
+        assert!(values.len() <= 2);
+        for value in values {
+            assert!(value[1] == letters.next().unwrap().repeat(600_000));
+        }
+    }
+}
+
+#[tokio::test]
+async fn edge_cases_are_answered_as_in_loki() {
+    let client = Client::new();
+    let now = client.service.time();
+    for text in ["n=1 n=2 took=1d", "user= n=3"] {
+        assert_eq!(client.push(&line("shop", now, text)).await.0, 204);
+    }
+    for (query, status, text) in [
+        ("vector(1) / vector(0)", 200, r#""NaN""#),
+        // The first of two values wins.
+        (
+            "sum(count_over_time({} | logfmt | n = `1` [1h]))",
+            200,
+            r#","1"]"#,
+        ),
+        // An empty label differs from a missing one.
+        (
+            "count(sum by (user) (count_over_time({} | logfmt --keep-empty [1h])))",
+            200,
+            r#","2"]"#,
+        ),
+        // A parser whose labels are unused causes no error.
+        ("sum(count_over_time({} | json [1h]))", 200, r#","2"]"#),
+        (
+            "sum(count_over_time({service_name=`shop`} [1h]))",
+            200,
+            r#","2"]"#,
+        ),
+        // Only queries may use days in a duration.
+        (
+            "count_over_time({} | logfmt | took > 1h [1h])",
+            400,
+            "LabelFilterErr",
+        ),
+        (
+            "sum_over_time({} | logfmt | unwrap n [1h]) by (app)",
+            400,
+            "grouping",
+        ),
+    ] {
+        let response = client
+            .post("query", &[FORM], encode(query).as_bytes())
+            .await;
+        assert!(
+            response.0 == status && response.1.contains(text),
+            "{query}: {response:?}"
+        );
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use chrono::{DateTime, SecondsFormat};
 use thiserror::Error;
 
-use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Record, Time};
+use crate::line::{Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, Time};
 
 /// The maximum size of a line in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
@@ -27,6 +27,8 @@ enum Reason {
     LargeLabels(usize),
     #[error("line too long: {0} bytes (limit: {LINE_BYTES_MAX})")]
     TooLong(usize),
+    #[error("malformed entry or timestamp; expected Unix time in nanoseconds")]
+    Malformed,
     #[error("timestamp too new: more than 10 minutes in the future")]
     Future,
     #[error("timestamp too old: outside the retention period")]
@@ -100,6 +102,8 @@ fn line_reason(line: &Record, now: Time, age_max: Time) -> Option<Reason> {
     let bytes = line.text.len() + line.metadata.bytes();
     if bytes > LINE_BYTES_MAX {
         Some(Reason::TooLong(bytes))
+    } else if line.time == MALFORMED_TIME {
+        Some(Reason::Malformed)
     } else if line.time > now.saturating_add(FUTURE_MAX) {
         Some(Reason::Future)
     } else if line.time.saturating_add(age_max) < now {

@@ -9,9 +9,9 @@ use tokio::io::{
 };
 use tokio::time::{Instant, timeout};
 
+use crate::body::IO_TIMEOUT;
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
-use crate::port::IO_TIMEOUT;
 use crate::service::Service;
 use crate::syslog;
 

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -10,21 +11,23 @@ use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, Recoverable, ReplicaOptions, Restorable, Started,
     propose_options, unix_nanos,
 };
+use axum::http::StatusCode;
 use little_raft::Replica;
 use little_raft::error::{ProposeError, ReadError, StartError};
 use little_raft::raw::{DurableStateMachine, LogId};
 use little_raft::status::Status;
-use sha2::{Digest, Sha256};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, oneshot};
+use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::body::BODY_BYTES_MAX;
 use crate::error::HttpError;
 use crate::files::{ChunkStore, FORMAT};
 use crate::line::{Batch, Line, Time};
-use crate::logs::{IsCanceled, Logs, Retention};
-use crate::machine::{LocalState, Machine, Push, PushResult};
+use crate::logs::{IsCanceled, Logs, Policy, PolicyChange};
+use crate::machine::{Command, LocalState, Machine, PushResult};
 use crate::memory::MemoryBudget;
+use crate::permits::Permits;
 use crate::rejection::Rejections;
 use crate::tenant::Tenants;
 
@@ -32,6 +35,12 @@ use crate::tenant::Tenants;
 const OLD_FILES: &[&str] = &["lines"];
 /// The maximum number of concurrent queries, each of which may hold a chunk in memory.
 const READERS_MAX: usize = 4;
+/// The maximum duration of a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The maximum number of open tails, in total and per tenant. Each may hold large regular expressions.
+const TAILS_MAX: (usize, usize) = (256, 32);
+/// The number of threads that run the pipelines of tails.
+const TAIL_THREADS: usize = 2;
 /// The maximum number of small requests that are decoded concurrently.
 const DECODERS_MAX: usize = 16;
 /// The interval at which startup and retention are retried while the disk is full.
@@ -51,8 +60,16 @@ pub struct Service {
     pub new_lines: broadcast::Sender<Arc<[Line]>>,
     /// The memory budget for in-flight messages.
     pub memory: MemoryBudget,
-    keep: Retention,
-    readers: Arc<Semaphore>,
+    /// One permit for each open tail.
+    pub tails: Permits,
+    /// One permit for each thread that runs the pipeline of a tail.
+    pub tail_threads: Permits,
+    /// The policy that this replica's flags describe.
+    initial: Policy,
+    policy: watch::Receiver<Option<Policy>>,
+    /// Whether this process has passed a read barrier, so that `policy` is not from an earlier run.
+    has_caught_up: AtomicBool,
+    readers: Permits,
     /// One permit for each byte that may be decoded concurrently.
     decoders: Arc<Semaphore>,
 }
@@ -76,7 +93,10 @@ impl Service {
     ///
     /// # Errors
     /// Returns an error if the replica cannot start.
-    pub fn start(options: &ReplicaOptions, keep: Retention) -> Result<Arc<Self>, Box<dyn Error>> {
+    pub fn start(
+        options: &ReplicaOptions,
+        flags: PolicyChange,
+    ) -> Result<Arc<Self>, Box<dyn Error>> {
         let local = LocalState {
             disk: DiskSpace::monitor(&options.data_dir)?,
             ..LocalState::default()
@@ -94,10 +114,52 @@ impl Service {
                 started => break started?,
             }
         };
-        let service = Self::new(started, local, keep);
+        let service = Self::new(started, local, Policy::default().with(flags));
+        tokio::spawn(Arc::clone(&service).initialize_policy(flags));
         service.disk.attach(&service.replica);
         tokio::spawn(Arc::clone(&service).expire_while_full());
         Ok(service)
+    }
+
+    /// Sets the policy of a new cluster, or warns if the cluster's policy differs from `flags`.
+    async fn initialize_policy(self: Arc<Self>, flags: PolicyChange) {
+        while self.replica.status().stopped.is_none() {
+            let policy = match self.catch_up().await.map(|()| *self.policy.borrow()) {
+                Ok(None) => self
+                    .push(self.command(Vec::new()))
+                    .await
+                    .ok()
+                    .map(|it| it.policy),
+                known => known.ok().flatten(),
+            };
+            match policy {
+                Some(policy) if policy.with(flags) == policy => return,
+                Some(policy) => {
+                    return apps_common::log!(
+                        "warning: the cluster's retention and authentication policy is `{policy}`, \
+                         which differs from this replica's flags; change it with `logs policy`"
+                    );
+                }
+                None => tokio::time::sleep(FULL_DISK_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Waits until the local policy is current, once per start and while the cluster has none.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster is unavailable.
+    pub async fn catch_up(&self) -> Result<(), ReadError> {
+        if !self.has_caught_up.load(Ordering::Relaxed) || self.policy.borrow().is_none() {
+            self.replica.read(|_| ()).await?;
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Returns the policy that this replica has applied.
+    pub fn policy(&self) -> Policy {
+        self.policy.borrow().unwrap_or(self.initial)
     }
 
     /// Applies the retention policy while new lines are being rejected. This is needed because the
@@ -105,7 +167,7 @@ impl Service {
     async fn expire_while_full(self: Arc<Self>) {
         while self.replica.status().stopped.is_none() {
             tokio::time::sleep(FULL_DISK_INTERVAL).await;
-            let has_expired = |logs: Logs| logs.expired(self.time(), self.keep).is_some();
+            let has_expired = |logs: Logs| logs.expired(self.time(), self.policy().keep).is_some();
             if self.disk.is_full() && self.local_logs().await.is_ok_and(has_expired) {
                 // A failed attempt is retried in the next round.
                 let _ = self.push(self.command(vec![Batch::default()])).await;
@@ -117,9 +179,13 @@ impl Service {
     pub fn new(
         (replica, archiving, metrics): Started<Machine>,
         local: LocalState,
-        keep: Retention,
+        initial: Policy,
     ) -> Arc<Self> {
-        let LocalState { disk, new_lines } = local;
+        let LocalState {
+            disk,
+            new_lines,
+            policy,
+        } = local;
         Arc::new(Self {
             replica,
             archiving,
@@ -127,8 +193,12 @@ impl Service {
             disk,
             new_lines,
             memory: MemoryBudget::new(),
-            keep,
-            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            tails: Permits::new(TAILS_MAX.0, TAILS_MAX.1),
+            tail_threads: Permits::new(TAIL_THREADS, 1),
+            initial,
+            policy: policy.subscribe(),
+            has_caught_up: AtomicBool::new(false),
+            readers: Permits::new(READERS_MAX, READERS_MAX - 1),
             decoders: Arc::new(Semaphore::new(BODY_BYTES_MAX)),
         })
     }
@@ -145,7 +215,7 @@ impl Service {
 
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
     pub fn remove_invalid(&self, batch: &mut Batch) -> Option<Rejections> {
-        Rejections::of(batch, self.time(), self.keep.age)
+        Rejections::of(batch, self.time(), self.policy().keep.age)
     }
 
     /// Decodes a body of length `bytes` on a blocking thread. Large bodies are decoded one at a
@@ -166,8 +236,8 @@ impl Service {
 
     /// Returns the command that adds `batches` in order.
     pub fn command(&self, batches: Vec<Batch>) -> Vec<u8> {
-        let keep = self.keep;
-        Push { batches, keep }.to_bytes()
+        let initial = self.initial;
+        Command::Push { batches, initial }.to_bytes()
     }
 
     /// Proposes a [`command`](Self::command), and returns once its lines are committed.
@@ -207,25 +277,29 @@ impl Service {
         tenants: Tenants,
         inspect: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
-        let turn = Arc::clone(&self.readers).acquire_owned().await;
-        let turn = turn.map_err(HttpError::unavailable)?;
+        let turn = self.readers.acquire(&tenants).await;
         // Clone the state only after acquiring the permit, so that queued queries do not keep old
         // files and memory in use.
         let logs = self.logs().await.map_err(HttpError::unavailable)?;
-        on_thread(turn, move |is_canceled| {
+        let read = on_thread(turn, move |is_canceled| {
             inspect(
                 &logs.scoped(|labels| tenants.visible_labels(labels)),
                 is_canceled,
             )
-        })
-        .await
+        });
+        let reason = "the query timed out; select fewer lines or use a cheaper filter";
+        let late = |_| HttpError::new(StatusCode::GATEWAY_TIMEOUT, reason);
+        timeout(QUERY_TIMEOUT, read).await.map_err(late)?
     }
 }
 
 /// Runs `work` on a blocking thread. The permit is held until the work ends, even if the caller is
 /// canceled.
-async fn on_thread<T: Send + 'static>(
-    turn: OwnedSemaphorePermit,
+///
+/// # Errors
+/// Returns the error of `work`.
+pub async fn on_thread<T: Send + 'static>(
+    turn: impl Send + 'static,
     work: impl FnOnce(IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let (answer, answered) = oneshot::channel();
@@ -242,12 +316,4 @@ fn is_disk_full(error: &StartError) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error, StartError::Machine(cause)
         if matches!(cause.kind(), StorageFull | QuotaExceeded))
-}
-
-/// Derives an idempotency key from `content`.
-pub fn name(content: &[u8]) -> [u8; 16] {
-    let hash = Sha256::digest(content);
-    hash[..16]
-        .try_into()
-        .expect("SHA-256 should have at least 16 bytes")
 }

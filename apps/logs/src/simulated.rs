@@ -8,7 +8,7 @@ use little_raft_sim::{Chance, SimDisk, simulate_durable};
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::Retention;
-use crate::machine::{Machine, Push};
+use crate::machine::{Command, Machine};
 
 fn push(chance: &mut Chance<'_>) -> Vec<u8> {
     let app = ["mail", "web", "db"][chance.below(3) as usize];
@@ -30,13 +30,13 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
         age: u64::MAX / 2,
         bytes: 2_000 + chance.below(2_000),
     };
-    Push {
+    Command::Push {
         batches: vec![Batch {
             name,
             drops_repeated: chance.below(2) == 0,
             streams,
         }],
-        keep,
+        initial: keep.into(),
     }
     .to_bytes()
 }

@@ -17,7 +17,7 @@ use little_raft_wal::Disk;
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::{Retention, SelectError};
-use crate::machine::{Machine, Push, SAVE_EVERY};
+use crate::machine::{Command, Machine, SAVE_EVERY};
 
 fn open(disk: &SimDisk) -> Machine {
     let files = ChunkStore::open(Arc::new(disk.clone()), "lines".into());
@@ -40,18 +40,20 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
     };
     let lines = [line(2), line(1)];
     let streams = ["mail", "web"].map(|app| (labels(app), lines.to_vec()));
-    let push = Push {
+    let context = Context::new(index, SystemTime::UNIX_EPOCH);
+    let keep = Retention {
+        age: Time::MAX,
+        bytes,
+    };
+    machine.logs.policy = Some(keep.into());
+    let push = Command::Push {
         batches: vec![Batch {
             name: None,
             drops_repeated: true,
             streams: streams.into(),
         }],
-        keep: Retention {
-            age: Time::MAX,
-            bytes,
-        },
+        initial: keep.into(),
     };
-    let context = Context::new(index, SystemTime::UNIX_EPOCH);
     let pushed = machine.apply(push.to_bytes().into(), &context);
     pushed.unwrap().lines
 }

@@ -6,11 +6,11 @@ use axum::http::StatusCode;
 use little_raft::error::ProposeError;
 
 use crate::error::HttpError;
-use crate::line::{Batch, Streams};
+use crate::line::{Batch, Streams, name};
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
 use crate::rejection::Rejections;
-use crate::service::{Service, name};
+use crate::service::Service;
 use crate::tenant::Tenant;
 
 /// Stores the lines that `parse` extracts from `body`, and returns a summary of the rejected ones.
@@ -26,6 +26,7 @@ pub async fn store(
     parse: impl FnOnce(&[u8]) -> Result<Streams, HttpError> + Send + 'static,
 ) -> Result<Option<Rejections>, HttpError> {
     service.disk.admit().map_err(HttpError::unavailable)?;
+    service.catch_up().await.map_err(HttpError::unavailable)?;
     let (bytes, own) = (body.len(), Arc::clone(service));
     let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
     let (command, rejection) = prepared.await?;

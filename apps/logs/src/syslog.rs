@@ -2,9 +2,8 @@
 
 use syslog_loose::{Variant, parse_message};
 
-use crate::line::{Batch, Labels, Record, Time};
+use crate::line::{Batch, Labels, Record, Time, name};
 use crate::rejection::{FUTURE_MAX, LINE_BYTES_MAX};
-use crate::service::name;
 
 /// The ID of the structured data element that holds a message's idempotency key.
 const ELEMENT: &str = "little-raft";

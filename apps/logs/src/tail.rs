@@ -1,23 +1,23 @@
 //! The tail endpoint, which streams new lines over a WebSocket.
 
-use std::mem;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{mem, vec};
 
 use apps_common::REQUEST_TIMEOUT;
 use axum::extract::State;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use serde_json::json;
-use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use crate::error::HttpError;
 use crate::line::{Line, TIME_MAX};
-use crate::logql::{Entry, Query};
+use crate::logql::Query;
 use crate::logs::{IsCanceled, Logs};
 use crate::params::Params;
-use crate::service::Service;
+use crate::service::{Service, on_thread};
 use crate::streams::{Encoding, streams};
 use crate::tenant::{Tenant, Tenants};
 
@@ -26,6 +26,8 @@ const MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// The size at which pending entries are sent. It limits memory usage, because a pipeline can
 /// multiply the size of the lines.
 const BATCH_BYTES: usize = 1 << 20;
+/// The time after which a tail lets other tails use its thread.
+const TIME_SLICE: Duration = Duration::from_millis(20);
 
 /// Sends the latest lines, then streams new ones.
 pub async fn tail(
@@ -48,17 +50,43 @@ pub async fn tail(
         Ok((query, lines, logs.last_line()))
     };
     let tenants = Tenants::from(tenant);
+    let Some(permit) = service.tails.try_acquire(&tenants) else {
+        let reason = "too many open tails; close one, or retry later";
+        return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, reason));
+    };
     let (query, mut lines, mut seen) = service.read(tenants.clone(), select).await?;
     lines.reverse();
     let socket = socket.max_frame_size(MESSAGE_BYTES_MAX);
     let socket = socket.max_message_size(MESSAGE_BYTES_MAX);
     Ok(socket.on_upgrade(async move |mut socket| {
+        let (_permit, query) = (permit, Arc::new(query));
         loop {
-            if send_matching(&mut socket, &query, &lines, encoding)
-                .await
-                .is_err()
-            {
-                return;
+            let mut pending = mem::take(&mut lines).into_iter();
+            while pending.len() > 0 {
+                let (query, turn) = (Arc::clone(&query), service.tail_threads.acquire(&tenants));
+                let slice = async move {
+                    on_thread(turn.await, move |_| {
+                        Ok(run_slice(&query, pending, encoding))
+                    })
+                    .await
+                };
+                let message;
+                (message, pending) = tokio::select! {
+                    result = slice => match result {
+                        Ok(result) => result,
+                        Err(_) => return,
+                    },
+                    () = closed(&mut socket) => return,
+                };
+                // The timeout keeps a stalled client from pinning new lines in memory.
+                if let Some(message) = message
+                    && !matches!(
+                        timeout(REQUEST_TIMEOUT, socket.send(message)).await,
+                        Ok(Ok(()))
+                    )
+                {
+                    return;
+                }
             }
             let added: Arc<[Line]> = tokio::select! {
                 added = new_lines.recv() => match added {
@@ -67,10 +95,7 @@ pub async fn tail(
                     // client can reconnect and resume from the last line that it received.
                     Err(_) => return,
                 },
-                message = socket.recv() => match message {
-                    Some(Ok(_)) => Arc::default(),
-                    _ => return,
-                },
+                () = closed(&mut socket) => return,
             };
             // Lines that this replica receives in a snapshot, for example after a repair, are not
             // published to tail clients. If there is such a gap, close the connection, so that the
@@ -78,57 +103,57 @@ pub async fn tail(
             if added.first().is_some_and(|line| line.number > seen + 1) {
                 return;
             }
-            lines = added
-                .iter()
-                .filter_map(|line| {
-                    Some(Line {
-                        labels: tenants.visible_labels(&line.labels)?,
-                        ..line.clone()
-                    })
+            let visible = |line: &Line| {
+                let labels = tenants.visible_labels(&line.labels)?;
+                Some(Line {
+                    labels,
+                    ..line.clone()
                 })
-                .filter(|line| line.number > seen && query.selects(&line.labels))
-                .collect();
+            };
+            lines.extend(
+                added
+                    .iter()
+                    .filter(|line| line.number > seen)
+                    .filter_map(visible),
+            );
             seen = added.last().map_or(seen, |line| seen.max(line.number));
         }
     }))
 }
 
-/// Runs the pipeline on `lines` and sends its output.
-async fn send_matching(
-    socket: &mut WebSocket,
-    query: &Query,
-    lines: &[Line],
-    encoding: Encoding,
-) -> Result<(), axum::Error> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    for line in lines {
-        if let Some(entry) = query.process(line) {
-            bytes += entry.bytes();
-            batch.push(entry);
-        }
-        if bytes >= BATCH_BYTES {
-            send(socket, mem::take(&mut batch), encoding).await?;
-            bytes = 0;
-        }
-        // Parsing a large push must not starve the other tasks of this thread.
-        consume_budget().await;
-    }
-    if !batch.is_empty() {
-        send(socket, batch, encoding).await?;
-    }
-    Ok(())
+/// Waits until the client has disconnected.
+async fn closed(socket: &mut WebSocket) {
+    while let Some(Ok(_)) = socket.recv().await {}
 }
 
-async fn send(
-    socket: &mut WebSocket,
-    entries: Vec<Entry<'_>>,
+/// Runs the query on lines for one time slice. Returns the message for the matching lines, if any,
+/// and the remaining lines.
+fn run_slice(
+    query: &Query,
+    mut lines: vec::IntoIter<Line>,
     encoding: Encoding,
-) -> Result<(), axum::Error> {
-    let (streams, flags) = (streams(&entries, encoding), encoding.flags());
-    let message = json!({ "encodingFlags": flags, "streams": streams });
-    let sent = socket.send(Message::Text(message.to_string().into()));
-    // The timeout keeps a stalled client from pinning new lines in memory.
-    timeout(REQUEST_TIMEOUT, sent)
-        .await
-        .map_err(axum::Error::new)?
+) -> (Option<Message>, vec::IntoIter<Line>) {
+    let (mut entries, mut bytes, mut count) = (Vec::new(), 0, 0);
+    let started_at = Instant::now();
+    for line in lines.as_slice() {
+        count += 1;
+        if let Some(entry) = query
+            .selects(&line.labels)
+            .then(|| query.process(line))
+            .flatten()
+        {
+            bytes += entry.bytes();
+            entries.push(entry);
+        }
+        if bytes >= BATCH_BYTES || started_at.elapsed() >= TIME_SLICE {
+            break;
+        }
+    }
+    let message = (!entries.is_empty()).then(|| {
+        let (streams, flags) = (streams(&entries, encoding), encoding.flags());
+        let message = json!({ "encodingFlags": flags, "streams": streams });
+        Message::Text(message.to_string().into())
+    });
+    lines.nth(count - 1);
+    (message, lines)
 }

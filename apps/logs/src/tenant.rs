@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use axum::http::HeaderName;
 use axum::http::request::Parts;
+use axum::http::{HeaderName, StatusCode};
 use thiserror::Error;
 
 use crate::error::HttpError;
@@ -22,8 +22,9 @@ pub const HEADER: HeaderName = HeaderName::from_static("x-scope-orgid");
 const DEFAULT: &str = "fake";
 const ID_BYTES_MAX: usize = 150;
 
+/// An invalid selection of tenants.
 #[derive(Debug, Error)]
-enum TenantError {
+pub enum TenantError {
     #[error(
         "invalid tenant ID {0:?}; use 1 to {ID_BYTES_MAX} letters, digits or characters from \
          !-_.*'() (the IDs . and .. are not allowed)"
@@ -36,15 +37,28 @@ enum TenantError {
 }
 
 /// The tenants whose lines a query may read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tenants(BTreeSet<String>);
+
+/// The request extension of a user who is limited to these tenants.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Allowed(pub Tenants);
 
 /// The tenant of a push or tail request.
 #[derive(Clone, Debug)]
 pub struct Tenant(String);
 
 impl Tenants {
-    fn parse(header: &str) -> Result<Self, TenantError> {
+    /// Iterates over the IDs in order.
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Parses IDs that are separated by `|`.
+    ///
+    /// # Errors
+    /// Returns an error if an ID is invalid.
+    pub fn parse(header: &str) -> Result<Self, TenantError> {
         let parse_id = |id: &str| {
             if is_valid_id(id) {
                 Ok(id.to_owned())
@@ -127,12 +141,18 @@ impl<S: Sync> FromRequestParts<S> for Tenants {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
+        let allowed = parts.extensions.get().map(|Allowed(tenants)| tenants);
         let tenants = match Vec::from_iter(parts.headers.get_all(HEADER))[..] {
-            [] => Ok(Self::default()),
+            [] => Ok(allowed.cloned().unwrap_or_default()),
             [header] => Self::parse(&String::from_utf8_lossy(header.as_bytes())),
             _ => Err(TenantError::RepeatedHeader),
         };
-        tenants.map_err(HttpError::bad)
+        let tenants = tenants.map_err(HttpError::bad)?;
+        if let Some(id) = allowed.and_then(|allowed| tenants.0.difference(&allowed.0).next()) {
+            let reason = format!("this user may not access the tenant {id:?}");
+            return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
+        }
+        Ok(tenants)
     }
 }
 

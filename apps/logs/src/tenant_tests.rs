@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -14,6 +14,8 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::http::{Client, line};
 use crate::line::LABELS_BYTES_MAX;
+use crate::tenant::Tenants;
+use crate::users::Users;
 
 const HEADER: &str = "X-Scope-OrgID";
 const PUSH: &str = "/loki/api/v1/push";
@@ -49,10 +51,12 @@ impl Client {
     }
 }
 
-/// Returns the labels of a stream in a response, without the detected level.
+/// Returns the labels of a stream in a response, without those that `logs` derives.
 fn stored_labels(stream: &Value) -> Value {
     let mut labels = stream["stream"].clone();
-    labels.as_object_mut().unwrap().remove("detected_level");
+    for name in ["detected_level", "service_name"] {
+        labels.as_object_mut().unwrap().remove(name);
+    }
     labels
 }
 
@@ -70,8 +74,8 @@ async fn every_query_sees_only_its_tenant() {
         let mine = json!([{ "app": "mine" }]);
         assert_eq!(client.streams_as("a", ALL_LINES).await, mine);
         for (path, expected) in [
-            ("series", mine),
-            ("labels", json!(["app"])),
+            ("series", json!([{ "app": "mine", "service_name": "mine" }])),
+            ("labels", json!(["app", "service_name"])),
             ("label/app/values", json!(["mine"])),
             ("label/__tenant_id__/values", json!([])),
         ] {
@@ -93,7 +97,10 @@ async fn every_query_sees_only_its_tenant() {
     let stats = client.get_as("nobody", "index/stats").await;
     assert_eq!((&stats["entries"], &stats["bytes"]), (&json!(0), &json!(0)));
     let without_header = client.get("series").await;
-    assert_eq!(without_header["data"], json!([{ "app": "secret" }]));
+    assert_eq!(
+        without_header["data"],
+        json!([{ "app": "secret", "service_name": "secret" }])
+    );
     assert_eq!(client.get_as("fake", "series").await, without_header);
 }
 
@@ -202,4 +209,64 @@ async fn tail_follows_one_tenant() {
         assert_eq!(labels, [json!({ "app": app })]);
     }
     assert!(connect("a|b").await.is_err());
+}
+
+#[tokio::test]
+async fn limited_user_reaches_only_its_tenants() {
+    let client = Client::with(Some(Users::parse("ann[a]:one\nbob[a|b]:two").unwrap()));
+    for (password, tenants, expected) in [
+        ("one", None, 200),
+        ("one", Some("a"), 200),
+        ("one", Some("b"), 403),
+        ("one", Some("a|b"), 403),
+        ("one", Some("fake"), 403),
+        ("two", Some("a|b"), 200),
+    ] {
+        let mut request = Request::get(format!("/loki/api/v1/{ALL_LINES}"))
+            .header("authorization", format!("Bearer {password}"));
+        if let Some(tenants) = tenants {
+            request = request.header(HEADER, tenants);
+        }
+        let (status, _) = client
+            .send_request(request.body(Body::empty()).unwrap())
+            .await;
+        assert_eq!(status, expected, "{password} {tenants:?}");
+    }
+}
+
+#[tokio::test]
+async fn tail_waits_for_the_thread_of_its_own_tenant_only() {
+    let client = Client::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, client.router.clone()).into_future());
+    // This stands for a tail with a costly filter.
+    let busy = client
+        .service
+        .tail_threads
+        .acquire(&Tenants::parse("a").unwrap())
+        .await;
+    let mut sockets = Vec::new();
+    for tenant in ["a", "b"] {
+        client.push_as(tenant, tenant).await;
+        let url = format!("ws://{address}/loki/api/v1/tail?query=%7B%7D");
+        let mut request = url.into_client_request().unwrap();
+        request
+            .headers_mut()
+            .insert(HEADER, tenant.parse().unwrap());
+        sockets.push(connect_async(request).await.unwrap().0);
+    }
+    let limit = Duration::from_secs(60);
+    timeout(limit, sockets[1].next())
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert!(sockets[0].next().now_or_never().is_none());
+    drop(busy);
+    timeout(limit, sockets[0].next())
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
 }

@@ -1,6 +1,6 @@
 //! Authentication with HTTP Basic credentials, or with a password as a bearer token.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs;
 use std::path::Path;
@@ -14,17 +14,21 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
+use crate::error::HttpError;
+use crate::service::Service;
+use crate::tenant::{Allowed, Tenants};
+
 /// The configured users. Lookups compare hashes, so the duration of a lookup reveals nothing about
 /// the passwords.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
-    /// The hashes of all valid `Authorization` header values.
-    hashes: BTreeSet<[u8; 32]>,
+    /// The hashes of all valid `Authorization` header values, and the limits of their users.
+    hashes: BTreeMap<[u8; 32], Option<Allowed>>,
     first: String,
 }
 
 impl Users {
-    /// Reads a file with one `NAME:PASSWORD` per line.
+    /// Reads a file with one `NAME:PASSWORD` or `NAME[TENANT|...]:PASSWORD` per line.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, has an invalid line, or lists no users. The
@@ -49,11 +53,24 @@ impl Users {
             let user = line
                 .split_once(':')
                 .filter(|(_, password)| !password.is_empty());
-            let (_, password) =
+            let (name, password) =
                 user.ok_or_else(|| format!("line {number}: expected NAME:PASSWORD"))?;
-            let login = format!("Basic {}", STANDARD.encode(line));
-            users.hashes.insert(hash(&login));
-            users.hashes.insert(hash(&format!("Bearer {password}")));
+            let (name, allowed) = match name.split_once('[') {
+                Some((name, tenants)) => {
+                    let tenants = Tenants::parse(tenants.strip_suffix(']').unwrap_or(""));
+                    let tenants = tenants.map_err(|error| format!("line {number}: {error}"))?;
+                    (name, Some(Allowed(tenants)))
+                }
+                None => (name, None),
+            };
+            let login = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
+            for header in [&login, &format!("Bearer {password}")] {
+                if *users.hashes.entry(hash(header)).or_insert(allowed.clone()) != allowed {
+                    return Err(format!(
+                        "line {number}: a user with other tenants has this password"
+                    ));
+                }
+            }
             if users.first.is_empty() {
                 users.first = login;
             }
@@ -73,16 +90,14 @@ impl Users {
         Ok(HeaderValue::from_str(&self.first)?)
     }
 
-    fn is_valid_login(&self, login: &HeaderValue) -> bool {
-        let login = login.to_str().ok().and_then(|value| value.split_once(' '));
-        let Some((scheme, secret)) = login else {
-            return false;
-        };
+    /// Returns the limits of the user whom `login` authenticates.
+    fn find(&self, login: &HeaderValue) -> Option<&Option<Allowed>> {
+        let (scheme, secret) = login.to_str().ok()?.split_once(' ')?;
         // The scheme is case-insensitive.
-        ["Basic", "Bearer"].into_iter().any(|known| {
-            let login = format!("{known} {}", secret.trim());
-            scheme.eq_ignore_ascii_case(known) && self.hashes.contains(&hash(&login))
-        })
+        let mut known = ["Basic", "Bearer"].into_iter();
+        let scheme = known.find(|known| scheme.eq_ignore_ascii_case(known))?;
+        self.hashes
+            .get(&hash(&format!("{scheme} {}", secret.trim())))
     }
 }
 
@@ -91,15 +106,36 @@ fn hash(login: &str) -> [u8; 32] {
 }
 
 /// Middleware that rejects unauthenticated requests.
-pub async fn check(State(users): State<Arc<Users>>, request: Request, next: Next) -> Response {
+pub async fn check(State(users): State<Arc<Users>>, mut request: Request, next: Next) -> Response {
     let login = request.headers().get(header::AUTHORIZATION);
-    if login.is_some_and(|login| users.is_valid_login(login)) {
+    if let Some(allowed) = login.and_then(|login| users.find(login)) {
+        if let Some(allowed) = allowed {
+            request.extensions_mut().insert(allowed.clone());
+        }
         return next.run(request).await;
     }
     let how = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
     let reason = "authentication required: use Basic credentials from the user file, or a password as a \
          bearer token\n";
     (StatusCode::UNAUTHORIZED, how, reason).into_response()
+}
+
+/// Middleware for a replica without users, which rejects all requests if the cluster requires
+/// authentication.
+pub async fn check_anonymous(
+    State(service): State<Arc<Service>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    // These endpoints must respond without a quorum, and contain no lines.
+    if !["/metrics", "/ready"].contains(&request.uri().path()) {
+        service.catch_up().await.map_err(HttpError::unavailable)?;
+    }
+    if service.policy().requires_auth {
+        let reason = "the cluster requires authentication, but this replica has no --user-file";
+        return Err(HttpError::unavailable(reason));
+    }
+    Ok(next.run(request).await)
 }
 
 #[cfg(test)]
@@ -126,7 +162,7 @@ mod tests {
             ("", false),
         ] {
             let header = HeaderValue::from_static(login);
-            assert_eq!(users.is_valid_login(&header), is_known, "{login}");
+            assert_eq!(users.find(&header).is_some(), is_known, "{login}");
         }
         for (text, reason) in [("", "no users"), ("a:b\nann", "line 2"), ("ann:", "line 1")] {
             assert!(Users::parse(text).expect_err(text).contains(reason));

@@ -176,7 +176,7 @@ fn metrics_use_the_pipeline_output() {
     );
     check("rate({} | json | __error__=`` [1m])", "");
     for query in [
-        "sum(rate({} | json [1m]))",
+        "rate({} | json [1m])",
         "min_over_time({} | unwrap app [1m])",
     ] {
         let result = series(query, EvalTimes::one(40 * SECOND));

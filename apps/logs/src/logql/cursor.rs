@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use super::QueryError;
-use super::number::Conversion;
+use super::number::signed_seconds;
 use crate::line::{TIME_MAX, Time};
 
 /// The maximum depth of recursion, so that deeply nested input cannot overflow the stack.
@@ -222,7 +222,7 @@ fn skip_blank(mut text: &str) -> &str {
 /// Parses a non-zero duration such as `1m30s`.
 pub fn duration(text: &str) -> Option<Time> {
     // The cast saturates at both ends of the range.
-    let nanoseconds = (Conversion::Duration.apply(text.trim())? * 1e9).round() as Time;
+    let nanoseconds = (signed_seconds(text.trim())? * 1e9).round() as Time;
     (nanoseconds > 0).then_some(nanoseconds.min(TIME_MAX))
 }
 

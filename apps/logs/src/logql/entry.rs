@@ -43,7 +43,7 @@ pub struct Extracted {
 }
 
 impl Extracted {
-    /// Adds a label under a sanitized name. If a name occurs twice, the last value wins.
+    /// Adds a label under a sanitized name. If a name occurs twice, the first value wins.
     pub fn add(&mut self, name: &str, value: &str) -> Result<(), StageError> {
         self.bytes += label_bytes((name, value));
         if self.bytes > OUTPUT_BYTES_MAX {
@@ -54,7 +54,7 @@ impl Extracted {
             name.insert(0, '_');
         }
         if !name.is_empty() {
-            self.labels.insert(name, value.to_owned());
+            self.labels.entry(name).or_insert_with(|| value.to_owned());
         }
         Ok(())
     }

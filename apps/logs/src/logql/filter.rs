@@ -4,7 +4,7 @@ use super::QueryError;
 use super::cursor::Cursor;
 use super::entry::Entry;
 use super::matcher::Matcher;
-use super::number::{Comparison, Conversion, take_comparison};
+use super::number::{Comparison, Conversion, signed_seconds, take_comparison};
 
 /// A condition on the labels of an entry.
 #[derive(Clone, Debug)]
@@ -50,12 +50,14 @@ impl Filter {
             *rest = before;
             return Ok(Self::Text(name, Matcher::take_label(rest)?));
         };
-        for conversion in [Conversion::Number, Conversion::Duration] {
-            if let Some(number) = conversion.apply(literal) {
-                return Ok(Self::Number(name, conversion, comparison, number));
-            }
-        }
-        Err(before.expected("a number or a duration"))
+        let number = literal
+            .parse()
+            .ok()
+            .map(|number| (Conversion::Number, number));
+        let number = number.or_else(|| Some((Conversion::Duration, signed_seconds(literal)?)));
+        let (conversion, number) =
+            number.ok_or_else(|| before.expected("a number or a duration"))?;
+        Ok(Self::Number(name, conversion, comparison, number))
     }
 
     /// Returns whether the filter reads a label.

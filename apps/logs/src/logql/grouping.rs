@@ -58,22 +58,19 @@ impl Grouping {
         labels.filter(|name| self.has(name))
     }
 
-    /// Returns the grouping key for an entry. An empty label is equivalent to a missing one.
+    /// Returns the grouping key for an entry. As in Loki, an empty label differs from a missing one.
     pub fn of_entry(&self, entry: &Entry<'_>) -> Labels {
-        let label = |name: &str, value: &str| {
-            (!value.is_empty()).then(|| (name.to_owned(), value.to_owned()))
-        };
+        let label = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         match self {
             Self::By(names) => names
                 .iter()
-                .filter_map(|name| label(name, entry.get(name)?))
+                .filter_map(|name| Some(label((name, entry.get(name)?))))
                 .collect(),
-            Self::Without(_) => {
-                let labels = entry.labels().filter(|(name, _)| self.has(name));
-                labels
-                    .filter_map(|(name, value)| label(name, value))
-                    .collect()
-            }
+            Self::Without(_) => entry
+                .labels()
+                .filter(|(name, _)| self.has(name))
+                .map(label)
+                .collect(),
         }
     }
 

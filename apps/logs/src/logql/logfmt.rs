@@ -36,9 +36,12 @@ impl Logfmt {
 
     /// Extracts the fields of a line.
     pub fn extract(&self, text: &str, out: &mut Extracted) -> Result<(), StageError> {
-        self.selected
-            .iter()
-            .try_for_each(|(name, _)| out.add(name, ""))?;
+        let extracted = self.extract_present(text, out);
+        let mut selected = self.selected.iter();
+        extracted.and(selected.try_for_each(|(name, _)| out.add(name, "")))
+    }
+
+    fn extract_present(&self, text: &str, out: &mut Extracted) -> Result<(), StageError> {
         for field in fields(text).filter(|field| field.is_ok() || self.is_strict) {
             let (key, value) = field?;
             if self.selected.is_empty() && (self.keeps_empty || !value.is_empty()) {

@@ -1,9 +1,10 @@
 //! Conditions on strings: label matchers and line filters.
 
-use regex::Regex;
+use ::regex::Regex;
 
 use super::QueryError;
 use super::cursor::Cursor;
+use super::regex::translate;
 
 /// A condition on a label value or on the text of a line.
 #[derive(Clone, Debug)]
@@ -80,7 +81,8 @@ impl Matcher {
 
 impl Test {
     fn regex(text: &str) -> Result<Self, QueryError> {
-        let regex = Regex::new(text).map_err(|error| QueryError::Regex(error.to_string()))?;
+        let regex =
+            Regex::new(&translate(text)).map_err(|error| QueryError::Regex(error.to_string()))?;
         Ok(Self::Regex(regex))
     }
 }

@@ -60,9 +60,14 @@ impl Binary {
             ("+", (Self::Arithmetic(|left, right| left + right), 2)),
             ("-", (Self::Arithmetic(|left, right| left - right), 2)),
             ("*", (Self::Arithmetic(|left, right| left * right), 3)),
-            ("/", (Self::Arithmetic(|left, right| left / right), 3)),
+            ("/", (Self::Arithmetic(divide), 3)),
         ])
     }
+}
+
+/// As in Loki, a division by zero is never infinite.
+fn divide(left: f64, right: f64) -> f64 {
+    if right == 0.0 { f64::NAN } else { left / right }
 }
 
 /// An aggregation operator.
@@ -134,6 +139,9 @@ impl Metric {
             // contain one series per line.
             Self::Range(mut range) if operator == Operator::Sum && range.function.is_additive() => {
                 range.grouping = range.grouping.intersection(&grouping);
+                if range.grouping == Grouping::by_none() {
+                    range.query.remove_unused_parsers();
+                }
                 Self::Range(range)
             }
             _ => Self::Aggregate(operator, grouping, self.into()),

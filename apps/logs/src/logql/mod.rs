@@ -15,6 +15,7 @@ mod pattern;
 #[cfg(test)]
 mod pipeline_tests;
 mod range;
+mod regex;
 mod stage;
 mod template;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod tests;
 
 use thiserror::Error;
 
+use crate::line::{Labels, Line};
 use cursor::Cursor;
 pub use cursor::duration;
 pub use entry::Entry;
@@ -32,8 +34,6 @@ use matcher::Matcher;
 pub use metric::{Binary, Metric, Operator, Rank};
 pub use range::{Function, RangeAggregation};
 use stage::Stage;
-
-use crate::line::{Labels, Line};
 
 /// The maximum number of parsers and `line_format` stages in a pipeline. This limits the work per
 /// line, because a query can only be canceled between lines.
@@ -189,6 +189,20 @@ impl Query {
             Some((name.clone(), matcher.required_value()?.to_owned()))
         };
         self.matchers.iter().filter_map(label).collect()
+    }
+
+    /// Removes the parsers if no stage reads labels. The caller must not need labels either. As in
+    /// Loki, lines that the parsers would reject then cause no error.
+    fn remove_unused_parsers(&mut self) {
+        let reads_labels = |stage: &Stage| {
+            matches!(
+                stage,
+                Stage::LabelFilter(_) | Stage::LineFormat(_) | Stage::Unwrap(..)
+            )
+        };
+        if !self.stages.iter().any(reads_labels) {
+            self.stages.retain(|stage| !stage.is_transform());
+        }
     }
 
     /// Returns the label of the `unwrap` stage.

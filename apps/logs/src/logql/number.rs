@@ -31,10 +31,9 @@ impl Conversion {
     pub fn apply(self, text: &str) -> Option<f64> {
         match self {
             Self::Number => text.parse().ok(),
-            Self::Duration => match text.strip_prefix('-') {
-                Some(text) => seconds(text).map(|seconds| -seconds),
-                None => seconds(text.strip_prefix('+').unwrap_or(text)),
-            },
+            // Only the durations in a query may use days, weeks and years.
+            Self::Duration if text.contains(['d', 'w', 'y']) => None,
+            Self::Duration => signed_seconds(text),
         }
     }
 
@@ -44,6 +43,14 @@ impl Conversion {
             Self::Number => format!("{name} is not a number"),
             Self::Duration => format!("{name} is not a duration"),
         }
+    }
+}
+
+/// Parses a duration in a query.
+pub fn signed_seconds(text: &str) -> Option<f64> {
+    match text.strip_prefix('-') {
+        Some(text) => seconds(text).map(|seconds| -seconds),
+        None => seconds(text.strip_prefix('+').unwrap_or(text)),
     }
 }
 

@@ -86,7 +86,13 @@ impl RangeAggregation {
         rest.expect(")")?;
         let grouping = match (function, query.unwrapped()) {
             (Function::Unwrapped(_), Some(name)) => {
-                let mut grouping = Grouping::take(rest)?.unwrap_or_else(Grouping::by_all);
+                let grouping = Grouping::take(rest)?;
+                if grouping.is_some() && function.is_additive() {
+                    return Err(QueryError::Invalid(
+                        "sum_over_time does not support grouping; use sum",
+                    ));
+                }
+                let mut grouping = grouping.unwrap_or_else(Grouping::by_all);
                 if let Grouping::Without(names) = &mut grouping {
                     names.insert(name.to_owned());
                 }

@@ -3,15 +3,12 @@
 
 mod budget;
 mod dedup;
+mod policy;
 mod read;
 
-pub use budget::StreamLimit;
-pub use read::{ANSWER_BYTES_MAX, IsCanceled, ReadUnit, SelectError, StreamSize, check_canceled};
-
 use std::collections::BTreeSet;
-use std::io;
-use std::mem;
 use std::sync::Arc;
+use std::{io, mem};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -21,6 +18,9 @@ use self::dedup::Fingerprints;
 use crate::chunk::{Chunk, ChunkLocation};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
+pub use budget::StreamLimit;
+pub use policy::{HOUR, Policy, PolicyChange, Retention};
+pub use read::{ANSWER_BYTES_MAX, IsCanceled, ReadUnit, SelectError, StreamSize, check_canceled};
 
 /// The window in which a retried batch is deduplicated.
 const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
@@ -38,19 +38,11 @@ const METADATA_NAMES_MAX: usize = 100;
 /// so that the labels can later be freed by evicting that chunk.
 const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 
-/// The retention policy. Every command includes the policy, so that all replicas remove the same
-/// lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retention {
-    /// The maximum age of a line, in nanoseconds.
-    pub age: Time,
-    /// The maximum uncompressed size of all lines.
-    pub bytes: u64,
-}
-
 /// All stored lines. Cloning takes constant time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Logs {
+    /// The cluster's policy, which the first command initializes.
+    pub policy: Option<Policy>,
     /// The lines that are not in a chunk yet, with their stream IDs, keyed by timestamp and line
     /// number.
     new: OrdMap<(Time, u64), (u32, Arc<Record>)>,

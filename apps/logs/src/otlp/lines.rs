@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::messages::{ExportRequest, KeyValue, LogRecord, Scope, Value};
 use crate::error::HttpError;
 use crate::line::{Labels, Record, Streams, Time, label_name};
+use crate::text::lossy;
 
 /// The resource attributes that become labels, as in Loki's default configuration.
 const LABELS: [&str; 18] = [
@@ -95,8 +96,8 @@ fn scope(scope: Scope, budget: &mut Budget) -> Result<Pairs, HttpError> {
     let mut metadata = flatten("", scope.attributes, budget)?;
     let dropped = number(scope.dropped_attributes_count);
     metadata.extend(present([
-        ("scope_name", scope.name),
-        ("scope_version", scope.version),
+        ("scope_name", lossy(scope.name)),
+        ("scope_version", lossy(scope.version)),
         ("scope_dropped_attributes_count", dropped),
     ]));
     Ok(metadata)
@@ -118,12 +119,12 @@ fn record_parts(
     metadata.extend(present([
         ("observed_timestamp", number(observed)),
         ("severity_number", number(record.severity_number)),
-        ("severity_text", record.severity_text),
+        ("severity_text", lossy(record.severity_text)),
         ("dropped_attributes_count", dropped),
         ("flags", number(record.flags)),
         ("trace_id", id(&record.trace_id)),
         ("span_id", id(&record.span_id)),
-        ("event_name", record.event_name),
+        ("event_name", lossy(record.event_name)),
     ]));
     let text = record.body.unwrap_or_default().into_text();
     budget.spend(size_of::<Record>() + text.len())?;
@@ -143,7 +144,7 @@ fn flatten(
         .filter(|attribute| !attribute.key.is_empty())
     {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
-        let key = label_name(&key);
+        let key = label_name(&lossy(key));
         let name = match prefix {
             "" if key.starts_with(|c: char| c.is_ascii_digit()) => format!("key_{key}"),
             _ => format!("{prefix}{key}"),

@@ -1,12 +1,15 @@
 //! The OTLP log messages, limited to the fields that are used. Names and tags follow the OTLP
-//! specification.
+//! specification. Strings are decoded as bytes, because one invalid string must not fail the request.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::{Message, Oneof};
-use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
+
+use crate::line::MALFORMED_TIME;
+use crate::text::{json_text, lossy};
 
 #[derive(Message, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -37,16 +40,19 @@ pub struct ScopeLogs {
     #[prost(message, optional, tag = "1")]
     pub scope: Option<Scope>,
     #[prost(message, repeated, tag = "2")]
+    #[serde(deserialize_with = "records")]
     pub log_records: Vec<LogRecord>,
 }
 
 #[derive(Message, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Scope {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub version: String,
+    #[prost(bytes = "vec", tag = "1")]
+    #[serde(deserialize_with = "bytes")]
+    pub name: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    #[serde(deserialize_with = "bytes")]
+    pub version: Vec<u8>,
     #[prost(message, repeated, tag = "3")]
     pub attributes: Vec<KeyValue>,
     #[prost(uint32, tag = "4")]
@@ -64,8 +70,9 @@ pub struct LogRecord {
     pub observed_time_unix_nano: u64,
     #[prost(uint32, tag = "2")]
     pub severity_number: u32,
-    #[prost(string, tag = "3")]
-    pub severity_text: String,
+    #[prost(bytes = "vec", tag = "3")]
+    #[serde(deserialize_with = "bytes")]
+    pub severity_text: Vec<u8>,
     #[prost(message, optional, tag = "5")]
     pub body: Option<AnyValue>,
     #[prost(message, repeated, tag = "6")]
@@ -75,20 +82,22 @@ pub struct LogRecord {
     #[prost(fixed32, tag = "8")]
     pub flags: u32,
     #[prost(bytes = "vec", tag = "9")]
-    #[serde(with = "hex")]
+    #[serde(deserialize_with = "id")]
     pub trace_id: Vec<u8>,
     #[prost(bytes = "vec", tag = "10")]
-    #[serde(with = "hex")]
+    #[serde(deserialize_with = "id")]
     pub span_id: Vec<u8>,
-    #[prost(string, tag = "12")]
-    pub event_name: String,
+    #[prost(bytes = "vec", tag = "12")]
+    #[serde(deserialize_with = "bytes")]
+    pub event_name: Vec<u8>,
 }
 
 #[derive(Message, Deserialize)]
 #[serde(default)]
 pub struct KeyValue {
-    #[prost(string, tag = "1")]
-    pub key: String,
+    #[prost(bytes = "vec", tag = "1")]
+    #[serde(deserialize_with = "bytes")]
+    pub key: Vec<u8>,
     #[prost(message, optional, tag = "2")]
     pub value: Option<AnyValue>,
 }
@@ -102,8 +111,8 @@ pub struct AnyValue {
 
 #[derive(Oneof)]
 pub enum Value {
-    #[prost(string, tag = "1")]
-    Text(String),
+    #[prost(bytes, tag = "1")]
+    Text(Vec<u8>),
     #[prost(bool, tag = "2")]
     Bool(bool),
     #[prost(int64, tag = "3")]
@@ -166,7 +175,9 @@ struct JsonValue {
 impl From<JsonValue> for AnyValue {
     fn from(json: JsonValue) -> Self {
         let values = [
-            json.string_value.or(json.bytes_value).map(Value::Text),
+            json.string_value
+                .or(json.bytes_value)
+                .map(|text| Value::Text(text.into())),
             json.bool_value.map(Value::Bool),
             json.int_value.or(json.double_value).map(number),
             json.array_value.map(Value::Array),
@@ -181,14 +192,14 @@ impl AnyValue {
     /// Converts the value to text for a line or label. Strings are unchanged, and arrays and maps
     /// become JSON.
     pub fn into_text(self) -> String {
-        text(self.into_json())
+        json_text(self.into_json())
     }
 
     fn into_json(self) -> Json {
-        let pair = |pair: KeyValue| (pair.key, pair.value.unwrap_or_default().into_json());
+        let pair = |pair: KeyValue| (lossy(pair.key), pair.value.unwrap_or_default().into_json());
         match self.value {
             None => Json::Null,
-            Some(Value::Text(text)) => text.into(),
+            Some(Value::Text(text)) => lossy(text).into(),
             Some(Value::Bool(is)) => is.into(),
             Some(Value::Int(number)) => number.into(),
             Some(Value::Double(number)) if !number.is_finite() => number.to_string().into(),
@@ -202,30 +213,40 @@ impl AnyValue {
     }
 }
 
-fn text(json: Json) -> String {
-    match json {
-        Json::Null => String::new(),
-        Json::String(text) => text,
-        other => other.to_string(),
-    }
-}
-
 /// Parses a number, which may be quoted. A value that is not a number is kept as a string, so that
 /// one invalid attribute does not fail the whole request.
 fn number(json: Json) -> Value {
-    let text = text(json);
+    let text = json_text(json);
     let number = text.parse().map(Value::Int);
     let number = number.or_else(|_| text.parse().map(Value::Double));
-    number.unwrap_or(Value::Text(text))
+    number.unwrap_or(Value::Text(text.into()))
 }
 
 /// Parses a timestamp in nanoseconds, which may be quoted.
 fn time<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    let text = text(Json::deserialize(from)?);
-    let bad = |_| {
-        D::Error::custom(format!(
-            "invalid timestamp {text:?}; expected Unix time in nanoseconds"
-        ))
+    Ok(json_text(Json::deserialize(from)?)
+        .parse()
+        .unwrap_or(MALFORMED_TIME))
+}
+
+fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    Ok(json_text(Json::deserialize(from)?).into())
+}
+
+/// Parses a trace or span ID. An invalid one is treated as unset.
+fn id<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    Ok(hex::decode(bytes(from)?).unwrap_or_default())
+}
+
+/// Parses each record separately, so that validation rejects only the malformed ones.
+fn records<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<LogRecord>, D::Error> {
+    let malformed = |_| LogRecord {
+        time_unix_nano: MALFORMED_TIME,
+        ..LogRecord::default()
     };
-    text.parse().map_err(bad)
+    let parse = |record: &RawValue| serde_json::from_str(record.get()).unwrap_or_else(malformed);
+    Ok(Vec::<&RawValue>::deserialize(from)?
+        .into_iter()
+        .map(parse)
+        .collect())
 }

@@ -20,6 +20,7 @@ use crate::error::HttpError;
 use crate::service::Service;
 use crate::store::store;
 use crate::tenant::Tenant;
+use crate::text::lossy_json;
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/x-protobuf";
@@ -72,7 +73,7 @@ impl Format {
 
     fn decode(self, body: &[u8]) -> Result<ExportRequest, HttpError> {
         match self {
-            Self::Json => serde_json::from_slice(body).map_err(HttpError::bad),
+            Self::Json => serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad),
             Self::Protobuf => ExportRequest::decode(body).map_err(HttpError::bad),
         }
     }

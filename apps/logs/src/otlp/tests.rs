@@ -184,3 +184,45 @@ async fn request_expansion_is_limited() {
     }
     assert_eq!(client.texts().await, [""; 0]);
 }
+
+/// Encodes a length-delimited protobuf field.
+fn field(number: u32, data: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    prost::encoding::bytes::encode(number, &data.to_vec(), &mut out);
+    out
+}
+
+#[tokio::test]
+async fn invalid_utf8_loses_no_line_in_any_format() {
+    let latin1 = |mut body: Vec<u8>| {
+        let at = body.windows(4).position(|word| word == b"caf?").unwrap();
+        body[at + 3] = 0xe9;
+        body
+    };
+    for format in 0..4 {
+        let (client, texts) = (Client::new(), ["valid", "caf?"]);
+        let now = client.service.time();
+        let otlp = request(&[], &texts.map(|text| record(now, text)));
+        let values = texts.map(|text| [now.to_string(), text.to_owned()]);
+        let loki = json!({ "streams": [{ "stream": { "app": "a" }, "values": values }] });
+        let mut time = Vec::new();
+        prost::encoding::uint64::encode(1, &(now / 1_000_000_000), &mut time);
+        let entry = |text: &str| field(2, &[field(1, &time), field(2, text.as_bytes())].concat());
+        let stream = [field(1, br#"{app="a"}"#), texts.map(entry).concat()].concat();
+        let snappy = snap::raw::Encoder::new().compress_vec(&latin1(field(1, &stream)));
+        let (json, binary) = ("application/json", "application/x-protobuf");
+        let loki = latin1(loki.to_string().into());
+        let (status, response) = match format {
+            0 => export(&client, json, "", &latin1(otlp)).await,
+            1 => export(&client, binary, "", &latin1(protobuf(&otlp))).await,
+            2 => client.post("push", &[("content-type", json)], &loki).await,
+            _ => {
+                client
+                    .post("push", &[("content-type", binary)], &snappy.unwrap())
+                    .await
+            }
+        };
+        assert!(status.is_success(), "{format}: {response}");
+        assert_eq!(client.texts().await, ["valid", "caf\u{fffd}"], "{format}");
+    }
+}

@@ -5,9 +5,10 @@
 use std::fs;
 use std::time::SystemTime;
 
+use serde_json::{Value, json};
+
 use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure, eventually};
 use crate::common::program::Program;
-use serde_json::{Value, json};
 
 fn push(logs: &Program, number: u64, bytes: usize) -> Response<u64> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
@@ -56,7 +57,7 @@ fn cluster_survives_full_disks() {
     // The retention policy deletes lines even though no new lines are accepted.
     assert!(cluster.disks.iter().all(|disk| chunk_files(disk) > 1));
     cluster.disks.iter().for_each(Disk::fill);
-    cluster.restart(0, &["--retention-mib=0"]);
+    cluster.administer(&["policy", "--retention-mib=0"]);
     for disk in &cluster.disks {
         eventually(|| ensure(chunk_files(disk) == 1, "old chunks remain"));
     }

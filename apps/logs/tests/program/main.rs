@@ -6,5 +6,6 @@ mod common;
 mod archive;
 mod data_dir;
 mod full_disk;
+mod policy;
 mod tls;
 mod web;

@@ -1,0 +1,67 @@
+//! Tests that the flags of one replica do not change the cluster's policy.
+
+use std::fs;
+use std::time::{Duration, SystemTime};
+
+use serde_json::json;
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::data_dir::ensure;
+use crate::common::program::Program;
+
+const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+const QUERY: &str = "GET /loki/api/v1/query_range?query=%7B%7D&start=0";
+
+fn push(logs: &Program, age_days: u64) -> (u16, String) {
+    let time = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(age_days * 86_400);
+    let values = [[time.as_nanos().to_string(), format!("age {age_days}")]];
+    let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
+    logs.call("POST /loki/api/v1/push", &body.to_string())
+}
+
+fn push_until_accepted(logs: &Program, age_days: u64) {
+    eventually(|| {
+        let (status, response) = push(logs, age_days);
+        ensure(status == 204, response)
+    });
+}
+
+#[test]
+fn retention_changes_only_by_command() {
+    let cluster = Archived::new(LOGS, 1);
+    let mut logs = cluster.serve_one(1, &["--retention-hours=720"]);
+    push_until_accepted(&logs, 20);
+    logs.terminate();
+
+    let logs = cluster.serve_one(1, &["--retention-mib=0"]);
+    push_until_accepted(&logs, 10);
+    push_until_accepted(&logs, 0);
+    assert_eq!(logs.call(QUERY, "").1.matches("age ").count(), 3);
+    eventually(|| ensure(logs.log().contains("logs policy"), logs.log()));
+
+    let policy = cluster.run(&["policy", "--retention-hours=24"]).unwrap();
+    let expected = "--retention-hours 24 --retention-mib 10240 --require-auth false";
+    assert_eq!(policy.trim(), expected);
+    assert_eq!(push(&logs, 10).0, 400);
+}
+
+#[test]
+fn replica_without_users_serves_nothing() {
+    let cluster = Archived::new(LOGS, 1);
+    fs::write(cluster.path("users"), "ann:secret").unwrap();
+    let mut logs = cluster.serve_one(1, &["--user-file=users"]);
+    eventually(|| {
+        let policy = cluster.run(&["policy"])?;
+        ensure(policy.contains("--require-auth true"), policy)
+    });
+    logs.terminate();
+
+    let logs = cluster.serve_one(1, &[]);
+    eventually(|| {
+        let (status, response) = logs.call(QUERY, "");
+        assert_eq!(status, 503, "{response}");
+        ensure(response.contains("--user-file"), response)
+    });
+    cluster.run(&["policy", "--require-auth=false"]).unwrap();
+    assert_eq!(logs.call(QUERY, "").0, 200);
+}
