@@ -1,7 +1,7 @@
 //! The replicated job store. It is deterministic: callers pass in the time, and nothing here reads
 //! a clock.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -199,6 +199,20 @@ impl Jobs {
             Some(_) => drop(self.deadlines.insert((until, Timer::Pause(name)))),
             None => self.chances += 1,
         }
+    }
+
+    /// Returns the replicas through which jobs are reserved.
+    pub fn holders(&self) -> BTreeSet<u64> {
+        let after = |&replica: &u64| {
+            let last = Client {
+                replica,
+                connection: u64::MAX,
+            };
+            self.reserved.get_next(&(last, u64::MAX))
+        };
+        let replica = |(client, _): &(Client, u64)| client.replica;
+        let first = self.reserved.get_min().map(replica);
+        std::iter::successors(first, |id| after(id).map(replica)).collect()
     }
 
     /// Releases all jobs that are reserved by a range of disconnected clients.

@@ -56,7 +56,8 @@ pub enum Command {
     /// Releases the jobs of a client that has disconnected.
     Leave { client: Client },
     /// Releases the jobs of all clients that were connected to a replica before it restarted.
-    /// `first` is the ID of that replica's first client after the restart.
+    /// `first` is the ID of that replica's first client after the restart, or the highest ID if the
+    /// replica is gone.
     Start { first: Client },
     /// A no-op, which allows another snapshot to be taken.
     Nothing,

@@ -1,5 +1,6 @@
 //! A replicated work queue that is compatible with beanstalkd.
 
+mod abandoned;
 mod clients;
 mod connection;
 mod disk;
@@ -75,7 +76,7 @@ fn main() -> ExitCode {
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
         Options::Skip(options) => options.run(),
-        Options::Archive(command) => command.run(),
+        Options::Archive(command) => command.run::<Machine>(),
         Options::Restore(options) => options.run::<Machine>(),
     })
 }

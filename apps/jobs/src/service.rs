@@ -15,11 +15,11 @@ use thiserror::Error;
 use tokio::sync::watch;
 
 use crate::clients::Clients;
-use crate::disk;
 use crate::job::{Client, Time};
 use crate::jobs::Jobs;
 use crate::machine::{Availability, Command, LocalState, Machine};
 use crate::wait_queue::WaitQueue;
+use crate::{abandoned, disk};
 
 /// The state that all connections share.
 pub struct Service {
@@ -107,6 +107,7 @@ impl Service {
         });
         tokio::spawn(WaitQueue::serve(Arc::clone(&service)));
         tokio::spawn(disk::reclaim_space(Arc::clone(&service), local.peak_bytes));
+        tokio::spawn(abandoned::release(service.replica.clone()));
         let started = Arc::clone(&service);
         tokio::spawn(async move {
             while started.propose(Command::Start { first }).await.is_err() {

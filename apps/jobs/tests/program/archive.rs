@@ -139,10 +139,12 @@ fn failed_restore_leaves_no_usable_data_directory() {
     );
 
     // A crash during a restore leaves this directory behind.
-    fs::create_dir_all(cluster.path("1/restoring")).expect("directory should be created");
-    assert!(complaint(&[]).contains("is incomplete"));
+    fs::create_dir_all(cluster.path("1/restoring/partial")).expect("directory should be created");
     let served = cluster.run_for(1, &["serve", "--listen=127.0.0.1:0"]);
     assert!(served.is_err_and(|error| error.contains("is incomplete")));
+    cluster
+        .restore_one(1, &[])
+        .expect("restore should be repeatable");
 }
 
 #[test]

@@ -4,10 +4,11 @@
 use std::io::{Read, Write, read_to_string};
 use std::net::TcpStream;
 
+use apps_common::Connector;
+
 use crate::common::archived::{Archived, eventually};
 use crate::common::program::{Program, free_address};
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
-use apps_common::Connector;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
 const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";
@@ -169,4 +170,23 @@ fn metrics_cover_requests_disk_events_and_archive() {
             "{name}: {metrics}"
         );
     }
+}
+
+#[test]
+fn jobs_of_a_removed_replica_are_released() {
+    let cluster = cluster(3);
+    let mut replicas = cluster.serve(&PEER);
+    eventually(|| {
+        containing(
+            replicas[2].exchange("put 0 0 86400 1\r\nx\r\nquit\r\n"),
+            "INSERTED",
+        )
+    });
+    let mut worker = TcpStream::connect(replicas[2].address).unwrap();
+    worker.write_all(b"reserve-job 1\r\n").unwrap();
+    let stats = |replica: &Program| replica.exchange("stats-job 1\r\nquit\r\n");
+    eventually(|| containing(stats(&replicas[0]), "state: reserved"));
+    replicas.pop();
+    eventually(|| admin(&cluster, "member remove 3"));
+    eventually(|| containing(stats(&replicas[0]), "state: ready"));
 }
