@@ -21,6 +21,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 from pathlib import Path
@@ -33,6 +34,7 @@ PORT = {"sql": 8080, "jobs": 11300, "logs": 3100}[APP]
 GUIDE = Path(__file__).with_name("deploy-apps.md").read_text()
 TIMEOUT = 40
 WRITERS = 4
+TOKEN = os.urandom(32).hex()
 
 
 def from_guide(text):
@@ -53,13 +55,15 @@ def for_host(host, text):
 
 def start(host, join=False):
     settings = for_host(host, from_guide("LITTLE_RAFT_MEMBERS="))
+    # `jobs` has no credentials, and ignores both settings.
+    settings = settings.replace("TOKEN_FILE", "USER_FILE") if APP == "logs" else settings
     if join:
         settings = re.sub(r"LITTLE_RAFT_MEMBERS=.*\n", "", settings)
         settings += from_guide("LITTLE_RAFT_JOIN=").replace("10.0.0.4", f"10.0.0.{host}")
     unit = Path(f"/usr/lib/systemd/system/{NAME}.service").read_text()
     Path(f"/etc/systemd/system/{NAME}-{host}.service").write_text(for_host(host, unit))
     Path(f"/etc/default/{NAME}-{host}").write_text(settings)
-    shell(for_host(host, from_guide("install -D") + from_guide("systemctl enable")))
+    shell(for_host(host, from_guide("install -D") + from_guide("little-raft-sql token") + from_guide("systemctl enable")))
 
 
 def admin(command, host=3):
@@ -79,14 +83,14 @@ def await_voters(hosts):
 
 def tls():
     context = ssl.create_default_context(cafile="ca.pem")
-    # Python 3.13 requires extensions that `openssl req` does not add by default.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
     return context
 
 
-def https(host, path, body=None):
+def https(host, path, body=None, token=TOKEN):
     data = body and json.dumps(body).encode()
-    request = urllib.request.Request(f"https://10.0.0.{host}:{PORT}{path}", data, {"Content-Type": "application/json"})
+    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {token}"}
+    request = urllib.request.Request(f"https://10.0.0.{host}:{PORT}{path}", data, headers)
     with urllib.request.urlopen(request, context=tls()) as response:
         return json.loads(response.read() or "null")
 
@@ -179,6 +183,11 @@ def grow_and_shrink():
 
 
 def reject_unauthenticated():
+    if APP != "jobs":
+        try:
+            raise AssertionError(https(3, "/v1/namespaces" if APP == "sql" else "/loki/api/v1/labels", token="wrong"))
+        except urllib.error.HTTPError as error:
+            assert error.code == 401, error
     shell("openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -addext basicConstraints=CA:FALSE -keyout other.key -out other.pem")
     untrusted = "--peer-cert-file other.pem --peer-key-file other.key --peer-trusted-ca-file ca.pem"
     for flags in ["", untrusted]:
@@ -186,7 +195,7 @@ def reject_unauthenticated():
         assert remove.returncode == 1 and "cannot reach a replica" in remove.stderr, remove
         join = f"{NAME} serve --id 9 --data-dir other-{len(flags)} --listen 127.0.0.1:0 --peer-address 10.0.0.9:7000 --join 10.0.0.3:7000"
         peer = subprocess.run(f"{join} {flags}".split(), capture_output=True, text=True, timeout=2 * TIMEOUT)
-        assert peer.returncode == 1 and "cannot reach the --join address" in peer.stderr, peer
+        assert peer.returncode == 1 and "no member responded to the join request" in peer.stderr, peer
     await_voters([3, 4, 5])
     print("ok: peers and administrative clients without a trusted certificate are rejected")
 
@@ -197,6 +206,7 @@ def main():
     os.chdir("/root")
     shell("ip link set lo up; ip address add 10.0.0.0/24 dev lo; dpkg -i /little-raft.deb")
     shell(from_guide("openssl req").replace("10.0.0.3;", "10.0.0.3 10.0.0.4 10.0.0.5;"))
+    Path("token").write_text(f"user:{TOKEN}" if APP == "logs" else TOKEN)
     try:
         for host in [1, 2, 3]:
             start(host)
