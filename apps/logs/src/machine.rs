@@ -139,7 +139,7 @@ impl RawStateMachine for Machine {
                 .map(Into::into)
                 .map_err(io::Error::other)
         },
-        decode: |bytes| postcard::from_bytes(&bytes).map_err(io::Error::other),
+        decode: |bytes| postcard::from_bytes(bytes).map_err(io::Error::other),
     });
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
