@@ -413,14 +413,13 @@ fn restore_is_repeated_after_a_crash_before_the_commit() {
     let hosts = Hosts::new();
     hosts.fill(1, Mode::PerCommand);
     let first = start(hosts.builder(1).import(), Mode::PerCommand).unwrap();
-    let second = hosts.builder(2).start_durable(crashing).unwrap();
+    // A replica that joins could be promoted before it crashes, which would cost the quorum.
+    let second = hosts.idle(2).start_durable(crashing).unwrap();
+    outcome(first.change_members(MemberChange::new().add_learner(2, "2"))).unwrap();
     until("the crash", || second.status().stopped);
     stop([second]);
     assert_eq!(outcome(first.propose(1)), Ok(101));
-    assert_eq!(
-        total(&start(hosts.builder(2), Mode::PerCommand).unwrap()),
-        101
-    );
+    assert_eq!(total(&start(hosts.idle(2), Mode::PerCommand).unwrap()), 101);
 }
 
 #[test]
