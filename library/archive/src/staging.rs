@@ -40,11 +40,15 @@ impl<'a> Staging<'a> {
     /// Returns an error if a restore is running or was interrupted earlier, or if the files cannot
     /// be moved.
     pub fn finish(&self) -> io::Result<()> {
+        // An inaccessible data directory is reported when it is opened, with a better message.
+        if !self.root.exists() {
+            return Ok(());
+        }
         self.resume()?;
         if self.root.exists() {
             return Err(io::Error::other(format!(
-                "the restore into {} is incomplete; if it is no longer running, repeat it or empty \
-                 the directory",
+                "the restore into {} is incomplete; if it is no longer running, repeat it or move \
+                 the directory aside",
                 self.data_dir.display()
             )));
         }
