@@ -1,5 +1,7 @@
 //! Tests of the HTTP API against one in-memory replica.
 
+use std::future::IntoFuture;
+use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 
 use apps_common::{ArchiveHandle, Metrics, Restorable};
@@ -11,6 +13,7 @@ use little_raft::cluster::MemoryCluster;
 use little_raft::storage::MemoryStorage;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 use crate::logs::Retention;
@@ -56,6 +59,14 @@ impl Client {
             router,
             _dir: dir,
         }
+    }
+
+    /// Serves the routes on a loopback port, for WebSocket clients.
+    pub async fn listen(&self) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(axum::serve(listener, self.router.clone()).into_future());
+        address
     }
 
     pub async fn send_request(&self, request: Request<Body>) -> (StatusCode, String) {

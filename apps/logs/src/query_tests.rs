@@ -1,11 +1,9 @@
 //! Tests of pipelines and time ranges in the query endpoints.
 
-use std::future::IntoFuture;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 
@@ -111,9 +109,7 @@ async fn labels_and_statistics_respect_range_and_selector() {
 #[tokio::test]
 async fn tail_sends_pipeline_output_in_bounded_messages() {
     let client = Client::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, client.router.clone()).into_future());
+    let address = client.listen().await;
     let push = async |letter: &str| {
         let time = client.service.time().to_string();
         let values =

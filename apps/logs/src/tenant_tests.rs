@@ -1,13 +1,11 @@
 //! Tests that tenants are isolated on every endpoint.
 
-use std::future::IntoFuture;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use futures_util::{FutureExt, StreamExt};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
@@ -185,9 +183,7 @@ async fn invalid_pushes_are_rejected() {
 #[tokio::test]
 async fn tail_follows_one_tenant() {
     let client = Client::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, client.router.clone()).into_future());
+    let address = client.listen().await;
     let connect = |tenants: &str| {
         let url = format!("ws://{address}/loki/api/v1/tail?query=%7B%7D");
         let mut request = url.into_client_request().unwrap();
@@ -237,9 +233,7 @@ async fn limited_user_reaches_only_its_tenants() {
 #[tokio::test]
 async fn tail_waits_for_the_thread_of_its_own_tenant_only() {
     let client = Client::new();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, client.router.clone()).into_future());
+    let address = client.listen().await;
     // This stands for a tail with a costly filter.
     let busy = client
         .service
