@@ -28,7 +28,7 @@ pub struct Archive {
     pub(crate) wall: fn() -> SystemTime,
     pub(crate) mode: RestoreMode,
     /// How this replica would be restored, if it uses [`restore_if_empty`](Self::restore_if_empty).
-    pub(crate) enrollment: Arc<OnceLock<Enrollment>>,
+    pub(crate) bootstrap_mode: Arc<OnceLock<BootstrapMode>>,
 }
 
 /// How a restore creates its timeline.
@@ -44,13 +44,13 @@ pub(crate) enum RestoreMode {
     },
 }
 
-/// The configuration of a replica that is restored on an empty start.
+/// How a replica is configured to start if it has no data.
 #[derive(Clone, Debug)]
-pub(crate) enum Enrollment {
+pub(crate) enum BootstrapMode {
     /// The replica is one of this many initial members.
     Initial { members: usize, token: String },
     /// The replica would try to join a running cluster.
-    Joiner,
+    Join,
 }
 
 impl Archive {
@@ -90,7 +90,7 @@ impl Archive {
             since: None,
             wall: SystemTime::now,
             mode: RestoreMode::Manual,
-            enrollment: Arc::default(),
+            bootstrap_mode: Arc::default(),
         }
     }
 

@@ -37,9 +37,8 @@ impl Archive {
     /// Ends the source timeline after `segment`, which must be where the replay has ended. The
     /// fence takes the name of the next segment, so either the source cluster or the restore fails.
     fn fence(&self, origin: &Origin, segment: u64, id: TimelineId) -> Result<()> {
-        let is_replayed = |end: &ChainEnd| end.last.0.index == origin.index;
-        let end = || Ok::<_, ArchiveError>(self.bucket.end(origin.timeline)?.filter(is_replayed));
-        if let Some(last) = end()?.filter(|end| end.name.number == segment) {
+        let end = self.replayed_end(origin)?;
+        if let Some(last) = end.filter(|end| end.name.number == segment) {
             let end = ChainEnd {
                 name: last.next(),
                 fenced_by: Some(id),
@@ -49,13 +48,20 @@ impl Archive {
             self.bucket.append(&Segment { end, entries }, || u64::MAX)?;
         }
         // Another member of the restored cluster may have written the fence.
-        if end()?.is_some_and(|end| end.fenced_by == Some(id)) {
+        let end = self.replayed_end(origin)?;
+        if end.is_some_and(|end| end.fenced_by == Some(id)) {
             Ok(())
         } else {
             Err(ArchiveError::Interrupted(
                 "the archive has changed during the restore",
             ))
         }
+    }
+
+    /// Returns the end of the source timeline, unless it has entries that were not replayed.
+    fn replayed_end(&self, origin: &Origin) -> Result<Option<ChainEnd>> {
+        let end = self.bucket.end(origin.timeline)?;
+        Ok(end.filter(|end| end.last.0.index == origin.index))
     }
 
     /// Records a timeline, unless the one with the `agreed` id exists already.

@@ -19,7 +19,7 @@ use little_raft_tools::restore::Restoration;
 
 use self::agreement::Participant;
 use self::source::Obstacle;
-use crate::archive::{Archive, Enrollment};
+use crate::archive::{Archive, BootstrapMode};
 use crate::error::Result;
 use crate::staging::Staging;
 
@@ -74,12 +74,12 @@ impl Archive {
     /// Only the first call has an effect. [`restore_if_empty`](Self::restore_if_empty) makes it,
     /// so call it earlier only if the builder depends on whether the replica has data.
     pub fn expect_restore(&self, configured: Option<(usize, &str)>) {
-        self.enrollment.get_or_init(|| match configured {
-            Some((members, token)) => Enrollment::Initial {
+        self.bootstrap_mode.get_or_init(|| match configured {
+            Some((members, token)) => BootstrapMode::Initial {
                 members,
                 token: token.to_owned(),
             },
-            None => Enrollment::Joiner,
+            None => BootstrapMode::Join,
         });
     }
 

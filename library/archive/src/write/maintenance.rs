@@ -7,7 +7,7 @@ use super::job::Job;
 use super::merge::merge;
 use super::status::{Progress, Work};
 use super::task::Task;
-use crate::archive::{Archive, Enrollment};
+use crate::archive::{Archive, BootstrapMode};
 use crate::empty_start::source::Obstacle;
 use crate::error::{ArchiveError, Result};
 use crate::names::SnapshotName;
@@ -87,7 +87,7 @@ fn run(archive: &Archive, end: &ChainEnd, progress: &Progress) -> Option<Finding
 
 /// Checks that an empty start would restore this timeline.
 fn check_restore(archive: &Archive, end: &ChainEnd, progress: &Progress) {
-    let Some(Enrollment::Initial { token, .. }) = archive.enrollment.get() else {
+    let Some(BootstrapMode::Initial { token, .. }) = archive.bootstrap_mode.get() else {
         return;
     };
     progress.checked_restore(match archive.source(token) {

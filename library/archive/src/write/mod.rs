@@ -32,7 +32,7 @@ use self::status::Progress;
 pub use self::status::Status;
 use self::task::Task;
 use self::writer::Writer;
-use crate::archive::{Archive, Enrollment};
+use crate::archive::{Archive, BootstrapMode};
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
@@ -298,14 +298,16 @@ fn restore_obstacle<M: RawStateMachine>(
     progress: &Progress,
 ) -> Option<String> {
     let current = replica.status().members.len();
-    match archive.enrollment.get()? {
-        Enrollment::Joiner => Some(
+    match archive.bootstrap_mode.get()? {
+        BootstrapMode::Join => Some(
             "this member is configured to join a cluster; configure it as an initial member".into(),
         ),
-        Enrollment::Initial { members, .. } if current > 0 && current != *members => Some(format!(
-            "the cluster has {current} members, but {members} initial members are configured; \
+        BootstrapMode::Initial { members, .. } if current > 0 && current != *members => {
+            Some(format!(
+                "the cluster has {current} members, but {members} initial members are configured; \
              update the list on all members"
-        )),
-        Enrollment::Initial { .. } => progress.status().restore_obstacle,
+            ))
+        }
+        BootstrapMode::Initial { .. } => progress.status().restore_obstacle,
     }
 }
