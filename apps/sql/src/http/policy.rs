@@ -95,7 +95,10 @@ pub(super) async fn initialize(api: Arc<Api>) {
 /// Returns an error once the cluster requires a token that this replica lacks. The replica must
 /// then exit, because as the leader it would reject the clients of all replicas.
 pub async fn missing_token(api: Arc<Api>) -> &'static str {
-    while !api.options.tokens.is_empty() || requires_token(&api) != Some(true) {
+    if !api.options.tokens.is_empty() {
+        return std::future::pending().await;
+    }
+    while requires_token(&api) != Some(true) {
         sleep(INTERVAL).await;
     }
     "the cluster requires authentication; start this replica with --token-file"
