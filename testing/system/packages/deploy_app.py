@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Runs the commands of docs/how-to/deploy-apps.md for one app: `deploy_app.py sql|jobs|logs`.
 
-Three replicas with TLS grow to five, restart and shrink to three while clients write. No
-acknowledged write may be lost. Run by `testing/system/packages/service`.
+Three replicas with TLS grow to five, restart and shrink to three while clients write. The cluster
+then recovers from quorum loss, and is restored from its archive. No acknowledged write may be lost.
+Run by `testing/system/packages/service`.
 
 All hosts share one systemd. Each host has its own IP address and a copy of the package's unit, in
 which only the paths of the configuration and the data differ.
@@ -34,6 +35,7 @@ PORT = {"sql": 8080, "jobs": 11300, "logs": 3100}[APP]
 GUIDE = Path(__file__).with_name("deploy-apps.md").read_text()
 TIMEOUT = 40
 WRITERS = 4
+ARCHIVE = f"/var/backups/{NAME}"
 TOKEN = os.urandom(32).hex()
 
 
@@ -53,17 +55,26 @@ def for_host(host, text):
     return re.sub(r"(?<!\d=)10\.0\.0\.1", f"10.0.0.{host}", text).replace("_ID=1", f"_ID={host}")
 
 
-def start(host, join=False):
+def start(host, join=None, extra=""):
     settings = for_host(host, from_guide("LITTLE_RAFT_MEMBERS="))
     # `jobs` has no credentials, and ignores both settings.
     settings = settings.replace("TOKEN_FILE", "USER_FILE") if APP == "logs" else settings
     if join:
         settings = re.sub(r"LITTLE_RAFT_MEMBERS=.*\n", "", settings)
-        settings += from_guide("LITTLE_RAFT_JOIN=").replace("10.0.0.4", f"10.0.0.{host}")
+        settings += from_guide("LITTLE_RAFT_JOIN=").replace("10.0.0.4", f"10.0.0.{host}").replace("10.0.0.1:", f"10.0.0.{join}:")
     unit = Path(f"/usr/lib/systemd/system/{NAME}.service").read_text()
     Path(f"/etc/systemd/system/{NAME}-{host}.service").write_text(for_host(host, unit))
-    Path(f"/etc/default/{NAME}-{host}").write_text(settings)
+    Path(f"/etc/default/{NAME}-{host}").write_text(settings + extra)
     shell(for_host(host, from_guide("install -D") + from_guide("little-raft-sql token") + from_guide("systemctl enable")))
+
+
+def stop(hosts):
+    for host in hosts:
+        shell(f"systemctl stop {NAME}-{host}")
+
+
+def data_dir(host):
+    return f"/var/lib/{NAME}-{host}/data"
 
 
 def admin(command, host=3):
@@ -156,6 +167,22 @@ def load(hosts):
             writer.result()
 
 
+def check_writes(hosts, acknowledged):
+    for host in hosts:
+        lost = set(acknowledged) - set(CLIENT.read(host))
+        assert not lost, f"replica {host} lacks {sorted(lost)}"
+
+
+def check_cluster(hosts, acknowledged):
+    """Checks that the cluster accepts a new write, and has all earlier ones."""
+    await_voters(hosts)
+    value = f"check-{len(acknowledged)}"
+    for host in hosts:
+        until(f"a write to replica {host}", lambda: CLIENT.write(host, value))
+    acknowledged.append(value)
+    check_writes(hosts, acknowledged)
+
+
 def grow_and_shrink():
     with load([1, 2, 3, 4, 5]) as acknowledged:
 
@@ -166,7 +193,7 @@ def grow_and_shrink():
 
         await_progress([1, 2, 3])
         for host in [4, 5]:
-            start(host, join=True)
+            start(host, join=1)
             await_progress(list(range(1, host + 1)))
         for host in [3, 4]:
             shell(f"systemctl restart {NAME}-{host}")
@@ -176,10 +203,9 @@ def grow_and_shrink():
             assert admin(f"member remove {host}")
             await_progress(list(range(host + 1, 6)))
             until(f"replica {host} to exit", lambda: shell(f"systemctl show -P ActiveState {NAME}-{host}") == "inactive\n")
-    for host in [3, 4, 5]:
-        lost = set(acknowledged) - set(CLIENT.read(host))
-        assert not lost, f"replica {host} lacks {sorted(lost)}"
+    check_writes([3, 4, 5], acknowledged)
     print(f"ok: {APP} grew to five replicas and shrank to three, and kept all {len(acknowledged)} acknowledged writes")
+    return acknowledged
 
 
 def reject_unauthenticated():
@@ -200,18 +226,68 @@ def reject_unauthenticated():
     print("ok: peers and administrative clients without a trusted certificate are rejected")
 
 
+def recover_from_quorum_loss(acknowledged):
+    # The leader has every acknowledged write.
+    until("a leadership transfer", lambda: admin("move-leader 3"))
+    stop([4, 5, 3])
+    recover = for_host(3, from_guide("recover --data-dir")).strip()
+    shell(f"{recover} --accept-data-loss")
+    archive = f"LITTLE_RAFT_ARCHIVE_URL={ARCHIVE}\n"
+    shell(from_guide("/var/backups"))
+    start(3, extra=archive)
+    start(6, join=3, extra=archive)
+    check_cluster([3, 6], acknowledged)
+    print("ok: one replica recovers from quorum loss, and admits another")
+
+
+def lose_cluster(hosts):
+    """Stops all replicas, of which the leader archives its last writes, and deletes their data."""
+    until("a restorable archive", lambda: admin(f"restore {ARCHIVE} --dry-run"))
+    until("a leadership transfer", lambda: admin("move-leader 3"))
+    stop([3] + hosts)
+    shell(f"rm -rf {data_dir('*')}")
+
+
+def restore_manually(acknowledged):
+    lose_cluster([6])
+    shell(f"{NAME} archive verify --archive-url {ARCHIVE}")
+    members = re.search("LITTLE_RAFT_MEMBERS=(.*)", GUIDE)[1]
+
+    def restore(host, target=""):
+        return shell(f"{NAME} restore {ARCHIVE} {target} --id {host} --members {members} --data-dir {data_dir(host)}")
+
+    timeline = re.search(r"--timeline \w+", restore(1))[0]
+    for host in [2, 3]:
+        restore(host, timeline)
+    shell(f"{NAME} archive init --archive-url {ARCHIVE}")
+    for host in [1, 2, 3]:
+        start(host, extra=f"LITTLE_RAFT_ARCHIVE_URL={ARCHIVE}\nLITTLE_RAFT_ARCHIVE_RESTORE_IF_EMPTY=true\n")
+    check_cluster([1, 2, 3], acknowledged)
+    print("ok: a directory archive is written and restored")
+
+
+def restore_automatically(acknowledged):
+    lose_cluster([1, 2])
+    shell(f"systemctl start {NAME}-{{1,2,3}}")
+    check_cluster([1, 2, 3], acknowledged)
+    print("ok: an empty cluster restores itself")
+
+
 def main():
     socket.setdefaulttimeout(TIMEOUT)
     sys.stdout.reconfigure(line_buffering=True)
     os.chdir("/root")
     shell("ip link set lo up; ip address add 10.0.0.0/24 dev lo; dpkg -i /little-raft.deb")
-    shell(from_guide("openssl req").replace("10.0.0.3;", "10.0.0.3 10.0.0.4 10.0.0.5;"))
+    shell(from_guide("openssl req").replace("10.0.0.3;", "10.0.0.3 10.0.0.4 10.0.0.5 10.0.0.6;"))
     Path("token").write_text(f"user:{TOKEN}" if APP == "logs" else TOKEN)
     try:
         for host in [1, 2, 3]:
             start(host)
-        grow_and_shrink()
+        acknowledged = grow_and_shrink()
         reject_unauthenticated()
+        recover_from_quorum_loss(acknowledged)
+        restore_manually(acknowledged)
+        restore_automatically(acknowledged)
     except BaseException:
         print(shell(f"journalctl --no-pager -n 100 -u '{NAME}-*'"))
         raise
