@@ -4,9 +4,10 @@
 use axum::http::request::Parts;
 use tonic::Status;
 
-use super::Api;
 use super::callers::manages_cluster;
+use super::{Api, requires_leader};
 use crate::command::Caller;
+use crate::status::no_leader;
 
 impl Api {
     /// Waits until this replica has caught up after startup, then authorizes the request and
@@ -19,7 +20,9 @@ impl Api {
     pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
         self.update_login(request);
         if !is_health_method(request.uri.path()) {
-            self.check_leader(&request.headers)?;
+            if requires_leader(&request.headers) && self.endings.is_leaderless() {
+                return Err(no_leader());
+            }
             self.node.catch_up().await?;
             self.update_login(request);
         }

@@ -270,7 +270,7 @@ impl Api {
         command: impl FnOnce(T) -> Kind,
     ) -> Result<Option<ResponseHeader>, Status> {
         let caller = caller(&request);
-        let command = command(self.admit(request)?);
+        let command = command(request.into_inner());
         self.node.propose_for(caller, command).await?;
         Ok(Some(self.header(self.reader.revision())))
     }
@@ -281,7 +281,7 @@ impl Api {
         &self,
         request: Request<T>,
     ) -> Result<(Option<ResponseHeader>, T), Status> {
-        let message = self.admit(request)?;
+        let message = request.into_inner();
         self.node.barrier().await?;
         Ok((Some(self.header(self.reader.revision())), message))
     }

@@ -26,7 +26,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         let part = if request.is_learner {
             NewMemberRole::Learner
         } else {
@@ -40,7 +40,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let id = ReplicaId(self.admit(request)?.id);
+        let id = ReplicaId(request.into_inner().id);
         let before = self.fresh_status().await?;
         let member = find(&before, id)?;
         if member.role == Some(Role::Voter) {
@@ -61,7 +61,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         let id = ReplicaId(request.id);
         let before = self.fresh_status().await?;
         find(&before, id)?;
@@ -79,7 +79,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         if request.linearizable {
             self.node.barrier().await?;
         }
@@ -93,7 +93,7 @@ impl Cluster for Api {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let id = ReplicaId(self.admit(request)?.id);
+        let id = ReplicaId(request.into_inner().id);
         let before = self.fresh_status().await?;
         if find(&before, id)?.role == Some(Role::Voter) {
             return Err(status::not_a_learner());

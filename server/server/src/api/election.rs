@@ -34,7 +34,7 @@ impl Election for Elections {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = caller(&request);
-        let CampaignRequest { name, lease, value } = self.0.admit(request)?;
+        let CampaignRequest { name, lease, value } = request.into_inner();
         let place =
             QueueTicket::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
         let leader = LeaderKey {
@@ -65,7 +65,7 @@ impl Election for Elections {
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
         let caller = caller(&request);
-        let ProclaimRequest { leader, value } = self.0.admit(request)?;
+        let ProclaimRequest { leader, value } = request.into_inner();
         let leader = leader.ok_or_else(no_leader_key)?;
         let header = self.0.proclaim(&caller, &leader, value).await?;
         Ok(Response::new(ProclaimResponse { header }))
@@ -76,7 +76,7 @@ impl Election for Elections {
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let name = self.0.admit(request)?.name;
+        let name = request.into_inner().name;
         self.0.node.barrier().await?;
         self.0
             .hub
@@ -104,7 +104,7 @@ impl Election for Elections {
             .endings
             .next(requires_leader(request.metadata().as_ref()));
         let caller = caller(&request);
-        let name = self.0.admit(request)?.name;
+        let name = request.into_inner().name;
         self.0.node.barrier().await?;
         self.0
             .hub
@@ -127,7 +127,7 @@ impl Election for Elections {
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
         let caller = caller(&request);
-        let leader = self.0.admit(request)?.leader.ok_or_else(no_leader_key)?;
+        let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
         let header = self.0.leave(&caller, &leader.key, leader.rev).await?;
         Ok(Response::new(ResignResponse { header }))
     }

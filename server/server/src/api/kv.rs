@@ -25,7 +25,7 @@ impl Kv for Api {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         store::check_range(&request).map_err(rejected)?;
         if !request.serializable {
             self.node.barrier().await?;
@@ -74,7 +74,7 @@ impl Kv for Api {
             return Ok(self.range(request).await?.map(range_stream::single_chunk));
         }
         let (connection, caller) = (connection(&request), caller(&request));
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         store::check_range_stream(&request).map_err(rejected)?;
         if !request.serializable {
             self.node.barrier().await?;
@@ -96,7 +96,7 @@ impl Kv for Api {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         store::check_put(&request).map_err(rejected)?;
         let kib = response_memory::key_kib(request.prev_kv);
         match self
@@ -116,7 +116,7 @@ impl Kv for Api {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         store::check_delete_range(&request).map_err(rejected)?;
         let kib = response_memory::range_kib(request.prev_kv, &request.range_end);
         let command = Kind::DeleteRange(request);
@@ -131,7 +131,7 @@ impl Kv for Api {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         store::check_txn(&request, self.txn_ops_max).map_err(rejected)?;
         let (permit, response) = if store::reads_only(&request) {
             if !store::serializable(&request) {
@@ -163,7 +163,7 @@ impl Kv for Api {
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         let (revision, physical) = (request.revision, request.physical);
         match self.node.propose(Kind::Compact(request)).await? {
             CommandResponse::Compact(response) => {

@@ -33,7 +33,7 @@ impl Lease for Leases {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let request = self.0.admit(request)?;
+        let request = request.into_inner();
         self.0.grant(request).await.map(Response::new)
     }
 
@@ -42,7 +42,7 @@ impl Lease for Leases {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let caller = caller(&request);
-        let revoke = Kind::LeaseRevoke(self.0.admit(request)?);
+        let revoke = Kind::LeaseRevoke(request.into_inner());
         self.0.permit(&caller, &revoke).await?;
         match self.0.node.propose_for(caller, revoke).await? {
             CommandResponse::LeaseRevoke(response) => {
@@ -64,7 +64,7 @@ impl Lease for Leases {
             .0
             .endings
             .next(requires_leader(request.metadata().as_ref()));
-        let requests = self.0.admit(request)?;
+        let requests = request.into_inner();
         let (answers, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
@@ -81,7 +81,7 @@ impl Lease for Leases {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        let LeaseTimeToLiveRequest { id, keys } = self.0.admit(request)?;
+        let LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         self.0.node.barrier().await?;
         if keys {
             self.0.reader.permit_keys(&caller, id).map_err(rejected)?;
@@ -114,7 +114,6 @@ impl Lease for Leases {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (connection, caller) = (connection(&request), caller(&request));
-        self.0.admit(request)?;
         self.0.node.barrier().await?;
         let list = move |reader: &Reader| {
             reader.permit_all_leases(&caller)?;

@@ -22,7 +22,7 @@ pub struct Locks(pub Arc<Api>);
 impl Lock for Locks {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = caller(&request);
-        let LockRequest { name, lease } = self.0.admit(request)?;
+        let LockRequest { name, lease } = request.into_inner();
         let place = QueueTicket::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
         place.wait(&name).await?;
         let own = RangeRequest {
@@ -48,7 +48,7 @@ impl Lock for Locks {
     ) -> Result<Response<UnlockResponse>, Status> {
         let caller = caller(&request);
         let delete = DeleteRangeRequest {
-            key: self.0.admit(request)?.key,
+            key: request.into_inner().key,
             ..DeleteRangeRequest::default()
         };
         store::check_delete_range(&delete).map_err(rejected)?;

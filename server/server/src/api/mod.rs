@@ -57,13 +57,11 @@ use little_raft_api::health::health_server::HealthServer;
 use little_raft_api::lock::lock_server::LockServer;
 use little_raft_archive::Archiver;
 use tokio::sync::Semaphore;
-use tonic::{Request, Status};
 
 use crate::command::MemberAttributes;
 use crate::config::Access;
 use crate::metrics::Metrics;
 use crate::node::Node;
-use crate::status;
 use crate::store::{Reader, Store};
 use crate::traces::Traces;
 use crate::views::Views;
@@ -171,22 +169,6 @@ impl Api {
     /// Fills in the header fields that the store does not set.
     fn complete(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         Some(self.header(header.map_or(0, |header| header.revision)))
-    }
-
-    /// Returns the request's message, or an error if the request requires a leader and there is
-    /// none.
-    fn admit<T>(&self, request: Request<T>) -> Result<T, Status> {
-        self.check_leader(request.metadata().as_ref())?;
-        Ok(request.into_inner())
-    }
-
-    /// Rejects a request immediately if the client requires a leader and there is none.
-    fn check_leader(&self, headers: &HeaderMap) -> Result<(), Status> {
-        if requires_leader(headers) && self.node.status().leader.is_none() {
-            Err(status::no_leader())
-        } else {
-            Ok(())
-        }
     }
 }
 

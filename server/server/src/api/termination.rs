@@ -1,5 +1,5 @@
 //! Terminates long-running requests when the server stops. Requests that require a leader are also
-//! terminated when the cluster has no leader.
+//! terminated, and new ones rejected, when this member has had no leader for a while.
 
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -48,6 +48,14 @@ impl Terminator {
                 self.0.send_replace(State::Serving);
             }
         }
+    }
+
+    /// Returns whether this member has had no leader for longer than a failover takes.
+    ///
+    /// Followers detect a leader's crash as quickly as its clients reconnect. Rejecting these clients
+    /// during the election would end their watches, and make Kubernetes list all objects again.
+    pub fn is_leaderless(&self) -> bool {
+        *self.0.borrow() == State::Leaderless
     }
 
     /// Waits until a request must terminate and returns the reason.

@@ -13,11 +13,7 @@ use super::Api;
 
 #[tonic::async_trait]
 impl Timing for Api {
-    async fn get(
-        &self,
-        request: Request<GetTimingRequest>,
-    ) -> Result<Response<TimingResponse>, Status> {
-        self.admit(request)?;
+    async fn get(&self, _: Request<GetTimingRequest>) -> Result<Response<TimingResponse>, Status> {
         self.node.barrier().await?;
         Ok(Response::new(self.timing_now()))
     }
@@ -26,7 +22,7 @@ impl Timing for Api {
         &self,
         request: Request<SetTimingRequest>,
     ) -> Result<Response<TimingResponse>, Status> {
-        let request = self.admit(request)?;
+        let request = request.into_inner();
         self.node.barrier().await?;
         let now = self.timing_now();
         let chosen =

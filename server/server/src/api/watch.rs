@@ -25,7 +25,7 @@ impl Watch for Watches {
         let needs_leader = requires_leader(request.metadata().as_ref());
         let ending = Box::pin(self.0.endings.next(needs_leader));
         let credentials = Credentials::of(request.metadata().as_ref(), request.extensions());
-        let requests = self.0.admit(request)?;
+        let requests = request.into_inner();
         let api = Arc::clone(&self.0);
         let permit = Box::new(move |wanted: &EventFilter| api.permit_watch(&credentials, wanted));
         let api = Arc::clone(&self.0);

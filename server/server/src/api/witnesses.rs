@@ -15,7 +15,7 @@ impl Witnesses for Api {
         &self,
         request: Request<AddWitnessRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        let AddWitnessRequest { name, peer_urls } = self.admit(request)?;
+        let AddWitnessRequest { name, peer_urls } = request.into_inner();
         if name.is_empty() {
             return Err(status::unnamed_witness());
         }

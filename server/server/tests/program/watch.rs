@@ -21,8 +21,9 @@ use little_raft_api::mvccpb::Event;
 use little_raft_cli::demo::client::Outcome;
 
 use crate::bound::block_on;
-use crate::common::Server;
 use crate::common::skipped::skipped;
+use crate::common::{Server, http};
+use crate::ctl::until;
 use crate::watches::{Watches, channel_of_requests, revision, watch};
 
 /// A client action and the number of responses that it causes on the stream.
@@ -435,6 +436,22 @@ fn large_revision_is_fragmented_if_allowed() {
         // The watches' responses may be interleaved.
         received.sort_by_key(|(watch, _, _)| *watch);
         assert_eq!(received, [(0, 2, false), (1, 1, true), (1, 1, false)]);
+    });
+}
+
+#[test]
+fn require_leader_watch_opens_during_an_election() {
+    let mut servers = Server::three_with(&["--election-timeout=3000"]);
+    block_on(put(&servers[0], "key", ""));
+    servers[1..].iter_mut().for_each(Server::kill);
+    until("the member to lose its leader", || {
+        http(servers[0].address(), "/metrics").contains("\netcd_server_has_leader 0\n")
+    });
+    block_on(async {
+        let first = RequestUnion::CreateRequest(watch("key", "", 0));
+        let opened = Watches::open_with(servers[0].channel().await, first, true).await;
+        let mut watches = opened.expect("watch should be accepted");
+        assert!(watches.next().await.created);
     });
 }
 
