@@ -46,7 +46,7 @@ class Side:
         self.process.wait()
 
 
-def request(chance):
+def random_request(chance):
     tube = chance.choice(TUBES)
     job = chance.randint(1, 60)
     # No timer may expire during the test, because the two servers run at different speeds.
@@ -86,7 +86,7 @@ def main(seeds):
             theirs = Side(["beanstalkd", "-l", "127.0.0.1", "-p", "11409"], 11409)
             try:
                 for number in range(2000):
-                    client, text = chance.randrange(3), request(chance)
+                    client, text = chance.randrange(3), random_request(chance)
                     request = text.encode() + b"\r\n"
                     answers = [comparable(side.ask(client, request)) for side in [theirs, ours]]
                     if answers[0] != answers[1]:

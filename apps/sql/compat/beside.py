@@ -5,7 +5,6 @@ equal. Then migrates sqld's database with the command of the migration guide.
 import json
 import re
 import subprocess
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path

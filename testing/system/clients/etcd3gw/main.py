@@ -9,7 +9,7 @@ import threading
 import time
 
 import etcd3gw
-from etcd3gw.exceptions import Etcd3Exception, WatchTimedOut
+from etcd3gw.exceptions import Etcd3Exception
 
 
 def main(endpoints):
