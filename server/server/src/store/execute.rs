@@ -341,19 +341,20 @@ impl Execution<'_> {
     }
 
     /// Runs every check that can reject the transaction, before anything is written. As in etcd,
-    /// puts are checked before ranges.
+    /// the first invalid operation determines the error.
     fn check_plan(&self, plan: &Plan) -> Result<(), Rejection> {
         let mut steps = Vec::new();
         plan.collect(&mut steps);
         for step in &steps {
-            if let Step::Put(request) = step {
-                self.check_lease(request)?;
-                self.check_kept(request)?;
-            }
-        }
-        for step in &steps {
-            if let Step::Range(request) = step {
-                self.request_view().horizon.resolve(request.revision)?;
+            match step {
+                Step::Put(request) => {
+                    self.check_lease(request)?;
+                    self.check_kept(request)?;
+                }
+                Step::Range(request) => {
+                    self.request_view().horizon.resolve(request.revision)?;
+                }
+                Step::Delete(_) | Step::Txn(_) => {}
             }
         }
         Ok(())

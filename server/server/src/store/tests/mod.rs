@@ -202,6 +202,28 @@ fn uncommitted_writes_are_invisible() {
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("a", "2")])));
 }
 
+#[test]
+fn first_invalid_operation_determines_the_error() {
+    let leased = Request::RequestPut(PutRequest {
+        lease: 7,
+        ..put_request("leased", "x")
+    });
+    let future = Request::RequestRange(RangeRequest {
+        revision: 99,
+        ..all()
+    });
+    for (requests, rejection) in [
+        ([&leased, &future], Rejection::LeaseNotFound),
+        ([&future, &leased], Rejection::FutureRevision),
+    ] {
+        let txn = Kind::Txn(TxnRequest {
+            success: requests.map(|request| op(request.clone())).into(),
+            ..TxnRequest::default()
+        });
+        assert_eq!(TestStore::in_memory().apply(txn), Err(rejection));
+    }
+}
+
 /// The last operation of each transaction is rejected, so the earlier ones must have no effect.
 #[test]
 fn rejected_transaction_changes_nothing() {
