@@ -1,6 +1,8 @@
 //! The simulated disk of a replica: the state that survives a crash.
 
-use little_raft_core::{Entry, EntryKind, HardState, Membership, LogId, Restored, SnapshotMeta, Write};
+use little_raft_core::{
+    Entry, EntryKind, HardState, LogId, Membership, Restored, SnapshotMeta, Write,
+};
 
 /// The contents of the log on disk.
 #[derive(Clone, Debug, Hash)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use little_raft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, SnapshotMeta, State};
 
-use crate::disk::{Disk};
-use crate::machine::{Machine};
+use crate::disk::Disk;
+use crate::machine::Machine;
 use crate::quorum::{has_quorum, is_voter};
-use crate::reads::{Reads};
+use crate::reads::Reads;
 use crate::replica::{Effects, Replica};
 
 /// A violated invariant.
@@ -102,7 +102,8 @@ impl History {
 
     /// Records that a client requested a read.
     pub(crate) fn read(&mut self, ticket: u64, at: ReplicaId) {
-        self.reads.requested(ticket, at, self.committed.len() as u64);
+        self.reads
+            .requested(ticket, at, self.committed.len() as u64);
     }
 
     /// Checks all invariants after a step of `replica`.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use little_raft_core::{ReplicaId, State};
 
 use crate::invariants::{Invariant, ensure};
-use crate::replica::{Replica};
+use crate::replica::Replica;
 
 /// The way in which a read was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::{Duration};
+use std::time::Duration;
 
-use little_raft_core::message::{Body};
-use little_raft_core::{Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId, Timing, Write};
+use little_raft_core::message::Body;
+use little_raft_core::{
+    Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId,
+    Timing, Write,
+};
 
-use crate::disk::{Disk};
-use crate::machine::{Machine};
+use crate::disk::Disk;
+use crate::machine::Machine;
 
 /// The settings that all replicas share.
 #[derive(Clone, Copy, Debug)]
