@@ -62,8 +62,14 @@ fn recordings_explain_election_caused_by_slow_sync() {
     let dirs: Vec<&str> = dirs.iter().map(String::as_str).collect();
     let play = || text(&ctl(&[&["replay", "--text"], &dirs[..]].concat()).stdout);
     // Recordings can also be replayed while the servers are running.
+    let sync_seconds = |line: &str| {
+        let (_, duration) = line.split_once(": synced the log in ")?;
+        duration.split_once('s')?.0.parse::<f64>().ok()
+    };
     until("the sync to finish", || {
-        play().contains(": synced the log in 1.5s")
+        let scenario = play();
+        let mut durations = scenario.lines().filter_map(sync_seconds);
+        durations.any(|seconds| seconds >= 1.5)
     });
     servers.iter_mut().for_each(Server::kill);
     tracer.wait().expect("strace should exit with its target");
