@@ -77,11 +77,15 @@ def data_dir(host):
     return f"/var/lib/{NAME}-{host}/data"
 
 
-def admin(command, host=3):
-    """Returns the output of an administrative command, or None if it fails."""
-    setup = for_host(host, from_guide("set -a").splitlines()[0])
+def admin(command):
+    """Returns the output of a command on host 3, which is in every cluster, or None if it fails."""
+    setup = for_host(3, from_guide("set -a").splitlines()[0])
     with contextlib.suppress(subprocess.CalledProcessError):
         return shell(f"{setup}; {NAME} {command}")
+
+
+def move_leader(host):
+    until(f"a leadership transfer to replica {host}", lambda: admin(f"move-leader {host}"))
 
 
 def await_voters(hosts):
@@ -198,7 +202,7 @@ def grow_and_shrink():
         for host in [3, 4]:
             shell(f"systemctl restart {NAME}-{host}")
             await_progress([1, 2, 3, 4, 5])
-        until("a leadership transfer", lambda: admin("move-leader 1"))
+        move_leader(1)
         for host in [1, 2]:
             assert admin(f"member remove {host}")
             await_progress(list(range(host + 1, 6)))
@@ -228,7 +232,7 @@ def reject_unauthenticated():
 
 def recover_from_quorum_loss(acknowledged):
     # The leader has every acknowledged write.
-    until("a leadership transfer", lambda: admin("move-leader 3"))
+    move_leader(3)
     stop([4, 5, 3])
     recover = for_host(3, from_guide("recover --data-dir")).strip()
     shell(f"{recover} --accept-data-loss")
@@ -240,16 +244,16 @@ def recover_from_quorum_loss(acknowledged):
     print("ok: one replica recovers from quorum loss, and admits another")
 
 
-def lose_cluster(hosts):
-    """Stops all replicas, of which the leader archives its last writes, and deletes their data."""
+def lose_cluster(followers):
+    """Stops host 3 as the leader, so that it archives its last writes, and deletes all data."""
     until("a restorable archive", lambda: admin(f"restore {ARCHIVE} --dry-run"))
-    until("a leadership transfer", lambda: admin("move-leader 3"))
-    stop([3] + hosts)
+    move_leader(3)
+    stop([3] + followers)
     shell(f"rm -rf {data_dir('*')}")
 
 
 def restore_manually(acknowledged):
-    lose_cluster([6])
+    lose_cluster(followers=[6])
     shell(f"{NAME} archive verify --archive-url {ARCHIVE}")
     members = re.search("LITTLE_RAFT_MEMBERS=(.*)", GUIDE)[1]
 
@@ -267,7 +271,7 @@ def restore_manually(acknowledged):
 
 
 def restore_automatically(acknowledged):
-    lose_cluster([1, 2])
+    lose_cluster(followers=[1, 2])
     shell(f"systemctl start {NAME}-{{1,2,3}}")
     check_cluster([1, 2, 3], acknowledged)
     print("ok: an empty cluster restores itself")

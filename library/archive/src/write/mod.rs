@@ -305,7 +305,7 @@ fn restore_obstacle<M: RawStateMachine>(
         BootstrapMode::Initial { members, .. } if current > 0 && current != *members => {
             Some(format!(
                 "the cluster has {current} members, but {members} initial members are configured; \
-             update the list on all members"
+                 update the list on all members"
             ))
         }
         BootstrapMode::Initial { .. } => progress.status().restore_obstacle,

@@ -52,8 +52,9 @@ impl Terminator {
 
     /// Returns whether this member has had no leader for longer than a failover takes.
     ///
-    /// Followers detect a leader's crash as quickly as its clients reconnect. Rejecting these clients
-    /// during the election would end their watches, and make Kubernetes list all objects again.
+    /// Followers detect a leader's crash as quickly as its clients reconnect. Rejecting these
+    /// clients during the election would end their watches, and make Kubernetes list all objects
+    /// again.
     pub fn is_leaderless(&self) -> bool {
         *self.0.borrow() == State::Leaderless
     }
