@@ -148,6 +148,8 @@ fn malformed_urls_and_clusters_are_usage_errors() {
 #[test]
 fn flipped_byte_in_log_is_reported_as_corruption() {
     let mut kept = SeededServer::killed();
+    // If the store had been flushed before the kill, the server would not need the entry.
+    fs::remove_file(kept.data().join("store.redb")).expect("store should exist");
     let path = kept.segment();
     let old = fs::read(&path).expect("path should exist");
     let at = place(&old, value(WRITES / 2).as_bytes());

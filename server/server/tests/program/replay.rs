@@ -66,24 +66,24 @@ fn recordings_explain_election_caused_by_slow_sync() {
         let (_, duration) = line.split_once(": synced the log in ")?;
         duration.split_once('s')?.0.parse::<f64>().ok()
     };
-    until("the sync to finish", || {
+    let has_election = |scenario: &str| {
+        let mut lines = scenario.lines();
+        let events = [
+            ": stepped down: the local disk lags a majority",
+            ": started an election: no message from leader ",
+            ": became leader in term ",
+        ];
+        (events.iter()).all(|event| lines.any(|line| line.contains(event)))
+    };
+    // Each server writes its recording in the background, and a kill loses the unwritten part.
+    until("the sync and the election to be recorded", || {
         let scenario = play();
         let mut durations = scenario.lines().filter_map(sync_seconds);
-        durations.any(|seconds| seconds >= 1.5)
+        durations.any(|seconds| seconds >= 1.5) && has_election(&scenario)
     });
     servers.iter_mut().for_each(Server::kill);
     tracer.wait().expect("strace should exit with its target");
 
     let scenario = play();
-    let mut lines = scenario.lines();
-    let mut tells = |text: &str| lines.any(|line| line.contains(text));
-    assert!(
-        tells(": stepped down: the local disk lags a majority"),
-        "{scenario}"
-    );
-    assert!(
-        tells(": started an election: no message from leader "),
-        "{scenario}"
-    );
-    assert!(tells(": became leader in term "), "{scenario}");
+    assert!(has_election(&scenario), "{scenario}");
 }
