@@ -1,8 +1,8 @@
 //! Measures how a leader failure affects the clients of the two other members, for our server and
 //! for etcd.
 //!
-//! `survivors [--little-raft path] [--etcd path] [--rounds 20] [--clients 64] [--pause-ms 10]
-//! [--dir path]`
+//! `failover_requests [--little-raft path] [--etcd path] [--rounds 20] [--clients 64]
+//! [--pause-ms 10] [--dir path]`
 
 mod cluster;
 mod relay;
@@ -29,7 +29,7 @@ async fn main() -> ExitCode {
         "specify a server to measure with --little-raft or --etcd"
     );
     println!(
-        "| the leader is | server | rounds | calls | failed | election, ms | longest call, ms | versions |"
+        "| the leader is | server | rounds | requests | failed | election, ms | maximum latency, ms | versions |"
     );
     println!("|---|---|---|---|---|---|---|---|");
     let mut missed = 0;

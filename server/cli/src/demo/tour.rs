@@ -259,7 +259,7 @@ impl Tour {
             0 => "Every write received a response.".to_owned(),
             unknown => format!(
                 "{unknown} writes got no response because their replica was killed. Of these, \
-                 {took_effect} were applied, exactly once on every replica."
+                 {took_effect} took effect, exactly once on every replica."
             ),
         };
         text
