@@ -135,9 +135,6 @@ pub struct EtcdFlags {
     pub(crate) checkpoints_leases: bool,
 }
 
-/// The only feature gate that has an effect.
-const CHECKPOINT_GATE: &str = "LeaseCheckpoint";
-
 impl EtcdFlags {
     /// Returns a warning for each flag that has no effect.
     ///
@@ -176,6 +173,16 @@ fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     UNUSED.iter().copied().chain(rejected)
 }
 
+/// Parses `NAME=VALUE`, with the values that Go's `strconv.ParseBool` accepts.
+fn parse_gate(gate: &str) -> Option<(&str, bool)> {
+    let (name, value) = gate.split_once('=')?;
+    match value.trim() {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some((name.trim(), true)),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some((name.trim(), false)),
+        _ => None,
+    }
+}
+
 impl FromArgMatches for EtcdFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let asks_for_more = |(flag, usual): &(&str, &str)| {
@@ -184,9 +191,15 @@ impl FromArgMatches for EtcdFlags {
         };
         let mut given = Vec::from_iter(all().filter(asks_for_more).map(|(flag, _)| flag));
         let gates = matches.get_one::<String>("feature-gates");
-        let gates = Vec::from_iter(gates.iter().flat_map(|list| list.split(',')).map(str::trim));
-        let checkpoints_leases = gates.contains(&&*format!("{CHECKPOINT_GATE}=true"));
-        let has_other_gates = gates.iter().any(|gate| !gate.starts_with(CHECKPOINT_GATE));
+        let (mut checkpoints_leases, mut has_other_gates) = (false, false);
+        for gate in gates.iter().flat_map(|list| list.split(',')) {
+            match parse_gate(gate) {
+                Some(("LeaseCheckpoint", is_enabled)) => checkpoints_leases = is_enabled,
+                // Checkpoints are always persistent.
+                Some(("LeaseCheckpointPersist", _)) => {}
+                _ => has_other_gates = true,
+            }
+        }
         given.retain(|flag| *flag != "feature-gates" || has_other_gates);
         Ok(Self {
             given,

@@ -43,6 +43,23 @@ fn out_of_range_limit_is_clamped_or_defaulted() {
 }
 
 #[test]
+fn checkpoint_gate_accepts_go_booleans_and_reports_other_values() {
+    for (gate, is_enabled, warnings) in [
+        ("LeaseCheckpoint=True", true, 0),
+        ("LeaseCheckpoint = 1", true, 0),
+        ("LeaseCheckpoint=true,LeaseCheckpoint=F", false, 0),
+        ("LeaseCheckpoint=true,LeaseCheckpointPersist=true", true, 0),
+        ("LeaseCheckpoint=yes", false, 1),
+        ("LeaseCheckpoint=true,Other=true", true, 1),
+    ] {
+        let line = Line::parse_from(["serve", "--feature-gates", gate]);
+        let flags = line.serve.unused;
+        assert_eq!(flags.checkpoints_leases, is_enabled, "{gate}");
+        assert_eq!(flags.warnings().unwrap().len(), warnings, "{gate}");
+    }
+}
+
+#[test]
 fn client_url_can_be_a_unix_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("flags should be valid");
