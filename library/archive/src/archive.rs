@@ -47,8 +47,11 @@ pub(crate) enum RestoreMode {
 /// How a replica is configured to start if it has no data.
 #[derive(Clone, Debug)]
 pub(crate) enum BootstrapMode {
-    /// The replica is one of this many initial members.
-    Initial { members: usize, token: String },
+    /// The replica is one of the initial members with these addresses.
+    Initial {
+        addresses: Vec<String>,
+        token: String,
+    },
     /// The replica would try to join a running cluster.
     Join,
 }

@@ -349,6 +349,9 @@ impl<M: RawStateMachine> Node<M> {
         if let Some(repair) = repair.filter(|it| it.finished_at.is_none()) {
             status.emit(&Event::Repair(repair));
         }
+        if let Some(warning) = bootstrap.token_warning(status.get().token_hash) {
+            status.emit(&warning);
+        }
         host.start_workers(workers, member_file)?;
         let scrub_interval = self.repairer.as_ref().map(|it| it.options.scrub_interval);
         let peers = bootstrap.foreign_peers.clone();

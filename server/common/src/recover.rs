@@ -1,11 +1,12 @@
 //! The output of the `recover` command.
 
 use std::path::Path;
+use std::time::SystemTime;
 
 use little_raft::cluster::Member;
 use little_raft::raw::LogId;
 use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError};
+use little_raft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
 use little_raft_tools::recover::Survivor;
 
 /// Describes the log and the membership of the stopped replica in `dir`.
@@ -49,7 +50,7 @@ pub fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
 /// command that restores an archive.
 ///
 /// # Errors
-/// Returns an error if the archive cannot be read.
+/// Returns an error if the archive cannot be read, or is empty as after a typo in its URL.
 pub fn compare_with_archive(
     survivor: &Survivor,
     archive: Option<&Archive>,
@@ -58,29 +59,63 @@ pub fn compare_with_archive(
     let Some(archive) = archive else {
         return Ok("  archive:    not compared; if there is one, pass --archive-url, because it may be newer\n".into());
     };
-    let Some(entry) = archive.last_entry(survivor.cluster)? else {
-        return Ok("  archive:    has no restorable state of this cluster\n".into());
-    };
+    let (contents, entry) = (archive.contents()?, archive.last_entry(survivor.cluster)?);
+    let mut lines = vec![match entry {
+        Some(entry) => format!(
+            "  archive:    ends at {}, at {}",
+            place(entry.position),
+            Utc(entry.time)
+        ),
+        None => "  archive:    has no restorable state of this cluster".into(),
+    }];
+    let later = last_other_timeline(&contents, survivor.cluster)
+        .filter(|(time, _)| entry.is_none_or(|entry| entry.time < *time));
+    lines.extend(entry.and_then(|entry| advice(survivor, &entry, later.is_some(), restore)));
+    lines.extend(later.map(|(time, timeline)| {
+        format!(
+            "Another cluster has archived its state up to {}. If it has replaced this \
+             cluster, do not recover; instead, run `{restore} --from-timeline {timeline}`.",
+            Utc(time)
+        )
+    }));
+    Ok(lines.join("\n") + "\n")
+}
+
+/// Returns the latest restorable time among the other clusters' timelines, and its timeline.
+fn last_other_timeline(contents: &Contents, cluster: u64) -> Option<(SystemTime, TimelineId)> {
+    let others = contents.0.iter().filter(|other| other.cluster != cluster);
+    let ends = others.filter_map(|other| Some((*other.spans.last()?.time_range.end(), other.id)));
+    ends.max_by_key(|(time, _)| *time)
+}
+
+/// Compares the survivor with the last archived entry of its own cluster.
+fn advice(
+    survivor: &Survivor,
+    entry: &ArchivedEntry,
+    has_later_timeline: bool,
+    restore: &str,
+) -> Option<String> {
     // Archived entries are committed, so they replace the survivor's entries of earlier terms.
     let order = |position: LogId| (position.term, position.index);
-    let advice = if let Some(successor) = entry.fenced_by {
-        format!(
+    if let Some(successor) = entry.fenced_by {
+        Some(format!(
             "This cluster was replaced by a restored one, whose writes this replica lacks. To keep \
              them, do not recover; that cluster's timeline is {successor}."
-        )
+        ))
     } else if order(entry.position) > order(survivor.last) {
-        format!(
+        Some(format!(
             "The archive is newer than this replica. To keep its writes, do not recover; instead, \
              run `{restore} --from-timeline {}`.",
             entry.timeline
-        )
+        ))
+    } else if has_later_timeline {
+        None
     } else {
-        "This replica has all archived writes, so recovering it is better than a restore.".into()
-    };
-    let (end, time) = (place(entry.position), Utc(entry.time));
-    Ok(format!(
-        "  archive:    ends at {end}, at {time}\n{advice}\n"
-    ))
+        Some(
+            "This replica has all archived writes, so recovering it is better than a restore."
+                .into(),
+        )
+    }
 }
 
 fn place(position: LogId) -> String {

@@ -27,7 +27,7 @@ pub(crate) struct Participant<'a> {
     claim: Option<String>,
     /// The restore that the last poll has found, and for how long it has been unchanged.
     silence: Option<(TimelineId, Duration)>,
-    /// The end of the last poll, unless it failed to read the store.
+    /// The end of the last poll, unless it failed to read or write the store.
     polled_at: Option<Instant>,
 }
 
@@ -58,6 +58,9 @@ impl<'a> Participant<'a> {
         let Some(source) = self.archive.child().source(self.token)? else {
             return Ok(None);
         };
+        // Nor can it archive while the store serves reads but rejects writes.
+        let probe = format!("{}/write-check", source.id.claims());
+        self.archive.bucket.child().put(&probe, &[])?;
         self.polled_at = Some(clock());
         let end = source.end;
         if end.directories.len() > self.members.len() {

@@ -57,8 +57,10 @@ impl Archive {
         let staging = Staging::new(&dir);
         staging.resume()?;
         let member = builder.initial_member();
-        let configured = member.as_ref();
-        self.expect_restore(configured.map(|member| (member.members.len(), &member.token[..])));
+        self.expect_restore(member.as_ref().map(|member| {
+            let addresses = member.members.iter().map(|it| it.address.clone());
+            (addresses.collect(), &member.token[..])
+        }));
         if let Some(member) = member {
             self.restore_member(&member, &staging, restore)?;
         }
@@ -67,16 +69,16 @@ impl Archive {
         Ok(builder.bootstrap(|bootstrap| bootstrap.wait_for_all = true))
     }
 
-    /// Declares the number of initial members and the token with which this replica would start
-    /// if it had no data, or `None` if it would join. The archiver then reports
+    /// Declares the addresses of the initial members and the token with which this replica would
+    /// start if it had no data, or `None` if it would join. The archiver then reports
     /// [obstacles](crate::Status::restore_obstacle) to an automatic restore.
     ///
     /// Only the first call has an effect. [`restore_if_empty`](Self::restore_if_empty) makes it,
     /// so call it earlier only if the builder depends on whether the replica has data.
-    pub fn expect_restore(&self, configured: Option<(usize, &str)>) {
+    pub fn expect_restore(&self, configured: Option<(Vec<String>, &str)>) {
         self.bootstrap_mode.get_or_init(|| match configured {
-            Some((members, token)) => BootstrapMode::Initial {
-                members,
+            Some((addresses, token)) => BootstrapMode::Initial {
+                addresses,
                 token: token.to_owned(),
             },
             None => BootstrapMode::Join,

@@ -84,13 +84,22 @@ fn member_waits_while_other_members_may_have_data() {
 
 #[test]
 fn outage_of_the_store_does_not_count_as_silence() {
+    check_outage(Fault::Offline);
+}
+
+#[test]
+fn rejected_writes_do_not_count_as_silence() {
+    check_outage(Fault::Full);
+}
+
+fn check_outage(fault: Fault) {
     let (log, start) = (stopped(), Instant::now());
     let [mut one, _, _] = participants(&log.archive);
     let mut poll = |seconds| one.poll(|| start + Duration::from_secs(seconds));
     for seconds in [0, 9] {
         assert!(matches!(poll(seconds), Err(Obstacle::Active(_))));
     }
-    log.store.fail(Fault::Offline);
+    log.store.fail(fault);
     assert!(matches!(poll(14), Err(Obstacle::Archive(_))));
     log.store.fail(Fault::None);
     for seconds in [50, 60] {

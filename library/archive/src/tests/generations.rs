@@ -144,6 +144,19 @@ fn added_member_is_reported_as_an_obstacle() {
 }
 
 #[test]
+fn outdated_address_is_reported_as_an_obstacle() {
+    let (_, archive) = archive();
+    archive.initialize("").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let outdated = alone::<List>().members([(1, "old:1")]).data_dir(dir.path());
+    let restored = archive.restore_if_empty(outdated, |_, _, _| panic!("unexpected restore"));
+    drop(restored.unwrap());
+    let member = Member::alone(&archive);
+    let obstacle = member.archiver.status().restore_obstacle;
+    assert!(obstacle.is_some_and(|reason| reason.contains("old:1")));
+}
+
+#[test]
 fn member_that_had_data_does_not_bootstrap_from_an_empty_archive() {
     let dir = first(QUICK).2.kill();
     // Only a member with peers writes the copy outside of its data directory.

@@ -105,6 +105,30 @@ fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
 }
 
 #[test]
+fn downtime_of_the_writer_does_not_expire_other_timelines() {
+    let (_, archive) = archive();
+    let retention = Duration::from_secs(1);
+    let settings = Settings { retention, ..SHORT };
+    let Member { replica, archiver } = start(&archive, settings);
+    drop(archiver);
+    let production = start(&archive, Settings { retention, ..QUICK });
+    let lost_at = production.archive("the only copy");
+    production.stop();
+    until("the retention period to pass", || {
+        lost_at.elapsed().is_ok_and(|age| age > retention * 2)
+    });
+
+    let resumed_at = Instant::now();
+    let copy = Member::of(replica, &archive, settings);
+    until("the timeline to be pruned", || {
+        copy.write("more");
+        archive.contents().unwrap().0[1].snapshots == 0
+    });
+    let elapsed = resumed_at.elapsed();
+    assert!(elapsed >= retention, "{elapsed:?}");
+}
+
+#[test]
 fn shorter_retention_frees_space_in_full_store() {
     let (store, archive) = archive();
     let Member { replica, archiver } = start(

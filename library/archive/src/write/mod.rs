@@ -23,6 +23,7 @@ use futures_util::future::join;
 use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Backoff;
+use little_raft_engine::identity::canonical_address;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;
@@ -297,17 +298,27 @@ fn restore_obstacle<M: RawStateMachine>(
     replica: &Replica<M>,
     progress: &Progress,
 ) -> Option<String> {
-    let current = replica.status().members.len();
-    match archive.bootstrap_mode.get()? {
-        BootstrapMode::Join => Some(
+    let BootstrapMode::Initial { addresses, .. } = archive.bootstrap_mode.get()? else {
+        return Some(
             "this member is configured to join a cluster; configure it as an initial member".into(),
-        ),
-        BootstrapMode::Initial { members, .. } if current > 0 && current != *members => {
-            Some(format!(
-                "the cluster has {current} members, but {members} initial members are configured; \
-                 update the list on all members"
-            ))
-        }
-        BootstrapMode::Initial { .. } => progress.status().restore_obstacle,
+        );
+    };
+    let members = replica.status().members;
+    let current = address_list(members.iter().map(|member| &member.address));
+    let configured = address_list(addresses.iter());
+    if members.is_empty() || current == configured {
+        return progress.status().restore_obstacle;
     }
+    Some(format!(
+        "the cluster has {} members ({current}), which differ from the configured initial members \
+         ({configured}); update the list on all members",
+        members.len()
+    ))
+}
+
+/// Formats addresses so that their order and spelling do not matter.
+fn address_list<'a>(addresses: impl Iterator<Item = &'a String>) -> String {
+    let mut list = Vec::from_iter(addresses.map(|address| canonical_address(address)));
+    list.sort();
+    list.join(", ")
 }

@@ -1,6 +1,8 @@
 //! Deletes objects that are outside the retention period. Manifests are deleted first, so that a
 //! crash never leaves a snapshot without its parts or segments.
 
+use std::ops::Range;
+
 use super::thin::{newest_stable, thin};
 use crate::bucket::Bucket;
 use crate::error::Result;
@@ -41,13 +43,22 @@ fn prune_others(
 ) -> Result<()> {
     // The oldest timeline that has been visited, among `own` and its ancestors.
     let mut successor = own;
+    let downtimes = downtimes(bucket, own.id, now)?;
     for other in timelines.iter().rev().filter(|other| other.id != own.id) {
         let Some(end) = bucket.end(other.id)? else {
             continue;
         };
-        // The time in which no cluster ran does not count. Otherwise, a cluster that was restored or
-        // started empty by mistake could delete the only backup of one that stopped long ago.
-        let now = now.saturating_sub(successor.opened.saturating_sub(end.until));
+        // The time in which no cluster ran does not count. Otherwise, a cluster that was restored,
+        // restarted or started empty by mistake could delete the only backup of one that stopped
+        // long ago.
+        let since_end = |time: &Range<u64>| time.end.saturating_sub(time.start.max(end.until));
+        let idle = successor.opened.saturating_sub(end.until);
+        let now = now.saturating_sub(
+            downtimes
+                .iter()
+                .map(since_end)
+                .fold(idle, u64::saturating_add),
+        );
         let origin = successor.origin.as_ref();
         let is_ancestor = origin.is_some_and(|origin| origin.timeline == other.id);
         let needed = needed_snapshot(bucket, timelines, other.id)?;
@@ -68,6 +79,22 @@ fn prune_others(
         }
     }
     Ok(())
+}
+
+/// Returns the periods in the retained log of `own` in which its cluster archived nothing.
+fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64>>> {
+    let Some(end) = bucket.end(own)? else {
+        return Ok(Vec::new());
+    };
+    // A running cluster starts an object in every merge window, or idle interval if that is longer.
+    let usual = bucket.merge_policy.window.min(end.retention / 2) + 2 * end.idle_interval;
+    let (log, _) = bucket.log(own)?;
+    let starts = log.iter().map(|object| object.first.from);
+    // The `begin` segment has no start time.
+    let mut times = Vec::from_iter(starts.filter(|time| (1..now).contains(time)).chain([now]));
+    times.sort_unstable();
+    let periods = times.windows(2).map(|pair| pair[0]..pair[1]);
+    Ok(periods.filter(|it| it.end - it.start > usual).collect())
 }
 
 /// Returns the oldest snapshot of `source` that an inherited snapshot depends on.

@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use little_raft_core::{Config, Identity, Member};
 use little_raft_engine::error::StartError;
+use little_raft_engine::event::Event;
 use little_raft_engine::identity::{canonical_address, cluster_id, is_bootstrapped_by, token_hash};
 
 use self::decision::{Decision, decide};
@@ -183,6 +184,15 @@ impl Bootstrap {
     pub fn token_hash(&self) -> Option<u64> {
         let token = &self.settings.token;
         (!self.joins() || !token.is_empty()).then(|| token_hash(token))
+    }
+
+    /// Returns a warning if the hash of the cluster's token differs from the configured one, for
+    /// example because the token was omitted in a restore.
+    pub(crate) fn token_warning(&self, of_cluster: Option<u64>) -> Option<Event> {
+        let text = "the configured cluster token differs from the cluster's, so this member would \
+                    not rejoin after a disk loss; configure the token with which the cluster was \
+                    bootstrapped or restored";
+        (self.token_hash()? != of_cluster?).then(|| Event::Warning(text.into()))
     }
 
     /// Returns whether an idle replica accepts the cluster of `peer`.

@@ -119,14 +119,13 @@ impl Repairer {
     /// volume and no longer is, so call this before the state machine creates files there.
     pub fn member_file(&self) -> Result<Option<MemberFile>, StartError> {
         let file = self.read_either_copy()?;
-        let file = file.filter(|file| file.others().next().is_some());
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
         if was_mounted && !self.is_mounted() && !self.exists(&self.inner_path()) {
             let (dir, member_file) = (self.dir.clone(), self.member_file_path());
             return Err(StartError::NotMounted { dir, member_file });
         }
-        Ok(file)
+        Ok(file.filter(|file| file.others().next().is_some()))
     }
 
     /// Returns whether a member file exists, even if it is corrupt or lists no peers.
@@ -158,13 +157,14 @@ impl Repairer {
         outer.unwrap_or_else(|| self.inner_path())
     }
 
-    /// Updates both copies, and returns a warning for each one that cannot be written. The
-    /// outer copy is optional if the member waits for all, and absent if it has no peers.
+    /// Updates both copies, and returns a warning for each one that cannot be written. The outer
+    /// copy is optional if the member waits for all, and absent if it records no peer or volume.
     pub(super) fn write_member_file(&self, file: &MemberFile) -> Vec<String> {
         let mut paths = vec![self.inner_path()];
-        match file.others().next() {
-            Some(_) => paths.extend(self.outer_path()),
-            None => self.remove_outer_copy(),
+        if file.is_mounted || file.others().next().is_some() {
+            paths.extend(self.outer_path());
+        } else {
+            self.remove_outer_copy();
         }
         let content = file.to_bytes();
         let bytes = [HEADER, &crc32c::crc32c(&content).to_le_bytes(), &content].concat();

@@ -309,8 +309,9 @@ pub struct Config {
     pub archive: Option<(Archive, Settings)>,
     /// Whether the archive is restored if all initial members start without data.
     pub restores_if_empty: bool,
-    /// The number of initial members in the flags, or `None` if they would not bootstrap a cluster.
-    pub configured_members: Option<usize>,
+    /// The peer addresses of the initial members in the flags, or `None` if they would not
+    /// bootstrap a cluster.
+    pub configured_members: Option<Vec<String>>,
     /// Whether an initial member with an empty data directory waits for all other initial members.
     pub waits_for_all: bool,
     /// The cluster token.
@@ -445,7 +446,7 @@ impl Config {
             restores_if_empty: args.archive.archive_restore_if_empty,
             configured_members: (args.member.initial_members().ok())
                 .filter(|_| !args.joins())
-                .map(|(_, members)| members.len()),
+                .map(|(_, members)| members.into_iter().map(|it| it.peer_address).collect()),
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),

@@ -40,11 +40,8 @@ pub(super) async fn restore_if_empty(
         return Ok(Some(builder));
     };
     // The builder of a member with data ignores the flags.
-    archive.expect_restore(
-        config
-            .configured_members
-            .map(|count| (count, &config.token[..])),
-    );
+    let addresses = config.configured_members.clone();
+    archive.expect_restore(addresses.map(|addresses| (addresses, &config.token[..])));
     let failed = |source| ServeError::System {
         action: "restore from the archive",
         source,

@@ -727,6 +727,51 @@ fn recover_recommends_the_newer_of_survivor_and_archive() {
 }
 
 #[test]
+fn recover_reports_a_later_cluster_and_rejects_an_empty_archive() {
+    let archive = Archive::new();
+    let mut old = Server::ours_with(&archive.flags());
+    archive.put(&old.client_url, "old");
+    old.kill();
+    let data_dir = old.flag("--data-dir");
+    let recover = |archive: &Archive| {
+        ended(&[&["recover", "--data-dir", &data_dir], &archive.flags()[..4]].concat())
+    };
+    let advice = "recovering it is better than a restore";
+    assert!(recover(&archive).unwrap().contains(advice));
+
+    let later = Server::ours_with(&archive.flags());
+    archive.put(&later.client_url, "new");
+    let output = recover(&archive).unwrap();
+    assert!(
+        output.contains("Another cluster has archived") && !output.contains(advice),
+        "{output}"
+    );
+    let error = recover(&Archive::new()).unwrap_err();
+    assert!(error.contains("nothing is archived"), "{error}");
+}
+
+#[test]
+fn restore_without_the_cluster_token_is_reported() {
+    const WARNING: &str = "cluster token differs";
+    let archive = Archive::new();
+    let token = ["--initial-cluster-token", "prod"];
+    let mut server = Server::group(&[&[&archive.flags()[..], &token].concat()]).remove(0);
+    archive.put(&server.client_url, "value");
+    for (flags, is_reported) in [(&token[..], false), (&[], true)] {
+        server.kill();
+        remove_data(&server);
+        let list = archive.look(&["list"]).unwrap();
+        let source = ["--from-timeline", &after(&list, "timeline ")[..16]];
+        archive
+            .restore(&server, &[flags, &source].concat())
+            .unwrap();
+        server.restart();
+        soon(&server.client_url, &["get", "key"]);
+        assert_eq!(server.logged().contains(WARNING), is_reported);
+    }
+}
+
+#[test]
 fn offline_commands_as_root_preserve_ownership() {
     const OWNER: u32 = 65534;
     let archive = Archive::new();

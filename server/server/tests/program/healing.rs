@@ -172,24 +172,36 @@ fn mount(server: &Server, options: &str) -> Option<Disk> {
 #[cfg(target_os = "linux")]
 #[test]
 fn unmounted_volume_is_not_treated_as_wiped() {
-    let mut three = three(&[]);
-    three[2].stop();
-    let Some(disk) = mount(&three[2], "size=1g") else {
+    check_unmounted_volume(&mut three(&[])[2]);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn unmounted_volume_of_a_sole_member_is_not_treated_as_wiped() {
+    let mut sole = Server::ours();
+    soon(&sole.client_url, &["put", "key", "value"]);
+    check_unmounted_volume(&mut sole);
+}
+
+#[cfg(target_os = "linux")]
+fn check_unmounted_volume(server: &mut Server) {
+    server.stop();
+    let Some(disk) = mount(server, "size=1g") else {
         return;
     };
-    let mark = data(&three[2]).with_extension("member");
-    let before = fs::read(&mark).expect("path should exist");
-    three[2].restart();
+    let member_file = data(server).with_extension("member");
+    let before = fs::read(&member_file).ok();
+    server.restart();
     until("the member file to record the volume", || {
-        fs::read(&mark).expect("path should exist") != before
+        fs::read(&member_file).ok() != before
     });
-    three[2].stop();
+    server.stop();
     drop(disk);
-    three[2].restart();
+    server.restart();
     until("the server to refuse to start", || {
-        three[2].logged().contains("is not mounted now; mount it")
+        server.logged().contains("is not mounted now; mount it")
     });
-    assert!(!data(&three[2]).join("raft/identity").exists());
+    assert!(!data(server).join("raft/identity").exists());
 }
 
 #[cfg(target_os = "linux")]
