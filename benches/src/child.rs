@@ -41,14 +41,13 @@ pub struct WriteStats {
 /// Otherwise, returns immediately.
 pub fn run_replica_if_child() {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [command, id, members, dir, record_bytes, witness @ ..] = &words[..]
+    if let [command, id, members, dir, witness @ ..] = &words[..]
         && command == SUBCOMMAND
     {
         let (dir, witness) = (Path::new(dir), witness.first().map(|id| number(id)));
-        let record_bytes = number(record_bytes);
         match number(id) {
             id if Some(id) == witness => serve_as_witness(id, members, dir),
-            id => serve(id, members, dir, record_bytes, witness),
+            id => serve(id, members, dir, witness),
         }
         std::process::exit(0);
     }
@@ -67,14 +66,13 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
     }
 }
 
-fn serve(id: u64, members: &str, dir: &Path, record_bytes: u64, witness: Option<u64>) {
+fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
     let flushes = Arc::new(AtomicU64::new(0));
     let disk = Arc::new(CountingDisk(flushes.clone()));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
         .bootstrap(|bootstrap| bootstrap.witnesses.extend(witness.map(ReplicaId)))
         .data_dir(dir)
-        .options(|options| options.recorder_bytes = record_bytes)
         .storage(WalStorage::on(
             disk,
             dir,

@@ -15,8 +15,6 @@ use serde_json::Value;
 use crate::child::{SUBCOMMAND, WriteStats};
 
 const REPLICAS: u64 = 3;
-/// The default size of a replica's flight recording.
-pub const RECORD_BYTES: u64 = 64 << 20;
 /// The timeout for each step, which is generous enough for a busy host.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,7 +24,6 @@ pub struct Group {
     members: Vec<Member>,
     addresses: String,
     dir: PathBuf,
-    record_bytes: u64,
     has_witness: bool,
 }
 
@@ -56,24 +53,18 @@ impl Group {
     /// Starts a cluster with its data directories in `dir`, or in the system's temporary directory
     /// if `dir` is `None`.
     pub fn start(dir: Option<PathBuf>) -> Self {
-        Self::start_with(dir, RECORD_BYTES, false)
+        Self::start_with(dir, false)
     }
 
-    /// Like [`start`](Self::start), but sets the size of the flight recording and optionally makes
-    /// the last replica a witness.
-    pub fn start_with(dir: Option<PathBuf>, record_bytes: u64, has_witness: bool) -> Self {
+    /// Like [`start`](Self::start), but optionally makes the last replica a witness.
+    pub fn start_with(dir: Option<PathBuf>, has_witness: bool) -> Self {
         let program = std::env::current_exe().expect("current executable should have a path");
-        Self::start_of(program, dir, record_bytes, has_witness)
+        Self::start_of(program, dir, has_witness)
     }
 
     /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
     /// one of these benchmarks.
-    pub fn start_of(
-        program: PathBuf,
-        dir: Option<PathBuf>,
-        record_bytes: u64,
-        has_witness: bool,
-    ) -> Self {
+    pub fn start_of(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!(
             "little-raft-bench-{}-{}",
@@ -86,7 +77,6 @@ impl Group {
             members: Vec::new(),
             addresses: free_addresses(),
             dir,
-            record_bytes,
             has_witness,
         };
         for id in 1..=REPLICAS {
@@ -145,7 +135,6 @@ impl Group {
         let mut process = Command::new(&self.program)
             .args([SUBCOMMAND, &id.to_string(), &self.addresses])
             .arg(self.dir.join(id.to_string()))
-            .arg(self.record_bytes.to_string())
             .args(self.has_witness.then(|| REPLICAS.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -46,7 +46,6 @@ impl Client {
         let replica = Replica::builder(1)
             .members([(1, "in memory")])
             .data_dir(dir.path())
-            .options(|options| options.recorder_bytes = 0)
             .storage(MemoryStorage::new())
             .cluster(MemoryCluster::new().link(1))
             .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));

@@ -8,9 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use little_raft_benches::{
-    Group, Options, RECORD_BYTES, Report, Spread, WriteStats, run_replica_if_child,
-};
+use little_raft_benches::{Group, Options, Report, Spread, WriteStats, run_replica_if_child};
 
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
@@ -29,9 +27,8 @@ fn main() -> ExitCode {
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 4) {
-        let start = |program: &PathBuf| {
-            Group::start_of(program.clone(), options.find("--dir"), RECORD_BYTES, false)
-        };
+        let start =
+            |program: &PathBuf| Group::start_of(program.clone(), options.find("--dir"), false);
         let mut groups = [&before, &after].map(start);
         for round in 0..options.or("--rounds", 15) {
             for (clients, paces) in CLIENTS.iter().zip(&mut paces) {

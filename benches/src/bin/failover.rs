@@ -11,9 +11,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft_benches::{
-    Bound, Group, Options, RECORD_BYTES, Report, Spread, run_replica_if_child,
-};
+use little_raft_benches::{Bound, Group, Options, Report, Spread, run_replica_if_child};
 
 const BAR_MILLIS: f64 = 700.0;
 const CRASH_BAR_MILLIS: f64 = 50.0;
@@ -33,7 +31,7 @@ fn main() -> ExitCode {
     let options = Options::from_command_line();
     let mut report = Report::new("failover", &options);
     let dir = options.find::<PathBuf>("--dir");
-    let mut group = Group::start_with(dir, RECORD_BYTES, options.has("--witness"));
+    let mut group = Group::start_with(dir, options.has("--witness"));
     if options.has("--no-faults") {
         no_faults(&mut group, &mut report, &options);
     } else if options.has("--paused-follower") {

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
-use crate::{Entry, codec_struct};
+use crate::Entry;
 
 /// A sequence of consecutive entries in memory: either the tail of a replica's log or an entire
 /// log.
@@ -28,11 +28,6 @@ struct Chunk {
     /// The index of the first entry.
     begin: u64,
     bytes: usize,
-}
-
-codec_struct! {
-    Chunks { chunks, open, bytes }
-    Chunk { entries, begin, bytes }
 }
 
 /// The hash depends only on the entries, not on the chunk boundaries.

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 
 use crate::eligibility::MemberStatus;
 use crate::raft::Common;
-use crate::{HardState, SnapshotMeta, Write, codec_struct};
+use crate::{HardState, SnapshotMeta, Write};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
@@ -21,10 +21,6 @@ pub(crate) struct Disk {
     /// The time at which the disk last became busy or completed a write, or `None` if the disk is
     /// idle.
     pub(crate) busy_since: Option<u64>,
-}
-
-codec_struct! {
-    Disk { last_write, flushed, hard_state_write, base, busy_since }
 }
 
 impl Disk {

@@ -23,7 +23,7 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, LogId, RaftEvent, ReplicaId, Vote, VoteRejection, codec_struct};
+use crate::{Campaign, LogId, RaftEvent, ReplicaId, Vote, VoteRejection};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
@@ -31,10 +31,6 @@ pub(crate) struct Candidate {
     /// The request that was sent to all voters.
     pub(crate) request: RequestVote,
     votes: BTreeSet<ReplicaId>,
-}
-
-codec_struct! {
-    Candidate { request, votes }
 }
 
 impl Raft {

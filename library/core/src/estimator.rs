@@ -7,7 +7,7 @@
 //! Like TCP's estimator (RFC 6298), it at most doubles per round trip. It follows the recent
 //! maximum instead of the mean, because the delays on a lossy connection are rare and long.
 
-use crate::{Timing, codec_struct};
+use crate::Timing;
 
 /// The limit of an adapted timeout, in nanoseconds.
 pub(crate) const TIMEOUT_MAX: u64 = 10_000_000_000;
@@ -23,8 +23,6 @@ pub(crate) struct Estimator {
     pub(crate) estimate: u64,
     raised_at: Option<u64>,
 }
-
-codec_struct! { Estimator { estimate, raised_at } }
 
 impl Estimator {
     /// Starts from an existing estimate.

@@ -8,7 +8,7 @@ use core::iter;
 use crate::config::nanos;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::raft::Common;
-use crate::{Entry, EntryKind, LogId, ReplicaId, codec_struct};
+use crate::{Entry, EntryKind, LogId, ReplicaId};
 
 /// A follower's replication state for the current term. A pre-candidate keeps this state, because
 /// its term has not changed.
@@ -27,10 +27,6 @@ pub(crate) struct FollowerState {
     is_reply_due: bool,
     /// Whether a heartbeat needs a reply.
     is_heartbeat_reply_due: bool,
-}
-
-codec_struct! {
-    FollowerState { last_request, verified, leader_committed, acknowledged, is_reply_due, is_heartbeat_reply_due }
 }
 
 impl FollowerState {

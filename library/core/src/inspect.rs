@@ -117,14 +117,6 @@ impl Raft {
         self.common.last_contact
     }
 
-    /// Returns when the election timer expires, on the monotonic clock, or `None` if it is stopped.
-    pub fn election_at(&self) -> Option<u64> {
-        match self.state {
-            ServerState::Leader(_) => None,
-            _ => self.common.election_timer.0,
-        }
-    }
-
     /// Returns the followers that have responded within the last election timeout. The result is
     /// empty unless this replica is the leader.
     pub fn followers(&self) -> impl Iterator<Item = Follower> {

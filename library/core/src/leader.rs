@@ -13,7 +13,7 @@ use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::voter_change::Probe;
-use crate::{Entry, EntryKind, LogId, Proposal, ReplicaId, StepDown, codec_struct};
+use crate::{Entry, EntryKind, LogId, Proposal, ReplicaId, StepDown};
 
 /// Volatile state on leaders (Raft Figure 2).
 #[derive(Clone, Debug, Default, Hash)]
@@ -51,14 +51,6 @@ pub(crate) struct DiskLag {
     index: u64,
     /// When the lag was first observed.
     pub(crate) since: u64,
-}
-
-codec_struct! {
-    DiskLag { index, since }
-    Leader {
-        progress, term_start, uncommitted_bytes, prefixes, transfer, last_transferee, disk_lag, committed_at, last_at_heartbeat,
-        no_priority_transfer_before, probes, has_seen_late_entries
-    }
 }
 
 impl Leader {

@@ -64,7 +64,7 @@ mod witness;
 
 pub use backoff::Backoff;
 pub use chunks::Chunks;
-pub use codec::{Codec, DecodeError, Format};
+pub use codec::{Codec, DecodeError};
 pub use config::{Config, ConfigError, Leases, Timing};
 pub use eligibility::{DEMOTION_SILENCE, InstanceId};
 pub use input::*;

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, Chunks, Entry, LogId, Membership, Restored, SnapshotMeta, codec_struct};
+use crate::{Apply, Chunks, Entry, LogId, Membership, Restored, SnapshotMeta};
 
 /// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
@@ -39,11 +39,6 @@ struct PendingWrite {
     number: u64,
     /// The last index that the write makes durable.
     last: u64,
-}
-
-codec_struct! {
-    PendingWrite { number, last }
-    Log { terms, terms_before, memberships, cache, last, time, durable, writing, unwritten, applied }
 }
 
 /// Returns the term of the entry at `index`, if it lies between the snapshot position `base` and

@@ -6,7 +6,7 @@ use core::mem::discriminant;
 
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Message, ReplicaId, codec_struct};
+use crate::{Message, ReplicaId};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
@@ -17,10 +17,6 @@ pub(crate) struct Outbox {
     /// normally the startup time in nanoseconds. Numbers are therefore never reused after a
     /// restart, unless the replica sent more than a billion requests per second before the restart.
     pub(crate) last_number: u64,
-}
-
-codec_struct! {
-    Outbox { waiting, last_number }
 }
 
 impl Outbox {

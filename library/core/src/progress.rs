@@ -13,7 +13,7 @@ use alloc::collections::VecDeque;
 
 use crate::estimator::{Estimator, ROUND_TRIPS};
 use crate::raft::Common;
-use crate::{Config, ReplicaId, codec_enum, codec_struct};
+use crate::{Config, ReplicaId};
 
 /// The number of election timeouts after which replication without progress counts as stalled.
 pub(crate) const STALL_TIMEOUTS: u64 = 5;
@@ -75,14 +75,6 @@ pub(crate) struct Progress {
     in_flight: VecDeque<(u64, usize)>,
 }
 
-codec_struct! {
-    Progress {
-        match_index, acknowledged, next_index, state, last_request, last_request_at_change, last_contact, advanced_at, progress_at,
-        is_eligible_to_lead, read_round, lease_until, awaited_commit, sent_committed, compact_to, fetching, in_flight,
-        confirmed_at, estimator, transfer_until, lost_at, snapshot_bytes
-     }
-}
-
 /// The replication mode for a follower.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) enum ProgressState {
@@ -96,10 +88,6 @@ pub(crate) enum ProgressState {
     Replicate,
     /// The follower needs a snapshot at this index or later.
     Snapshot(u64),
-}
-
-codec_enum! {
-    ProgressState as "progress" { Probe = 0, Paused = 1, Replicate = 2, Snapshot(index) = 3 }
 }
 
 impl Progress {

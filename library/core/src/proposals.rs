@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use crate::leader::Leader;
 use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Rejection, ReplicaId, codec_struct};
+use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Rejection, ReplicaId};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
 /// prefix and uses the lower 32 bits as a counter.
@@ -33,10 +33,6 @@ pub(crate) struct Prefix {
     seen: u64,
     /// The highest number that was appended.
     appended: u64,
-}
-
-codec_struct! {
-    Prefix { owner, seen, appended }
 }
 
 impl Raft {

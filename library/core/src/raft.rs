@@ -21,7 +21,7 @@ use crate::timers::Crash;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, IgnoreReason, Input, LogId, Message, Now, Outputs, RaftEvent, ReplicaId,
-    Restored, State, Timing, Vote, codec_enum, codec_struct,
+    Restored, State, Timing, Vote,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -56,10 +56,6 @@ pub struct Raft {
     pub(crate) state: ServerState,
 }
 
-codec_struct! {
-    Raft { common, state }
-}
-
 /// The server states (Raft Figure 4), each with its state-specific data. A pre-candidate is a
 /// candidate that requests pre-votes.
 #[derive(Clone, Debug, Hash)]
@@ -67,10 +63,6 @@ pub(crate) enum ServerState {
     Follower,
     Candidate(Candidate),
     Leader(Leader),
-}
-
-codec_enum! {
-    ServerState as "server state" { Follower = 0, Candidate(candidate) = 1, Leader(leader) = 2 }
 }
 
 /// The state that followers, candidates and leaders have in common.
@@ -135,16 +127,6 @@ pub(crate) struct Common {
     pub(crate) out: Outputs,
     /// The term, leader and state in the last `Leadership` event.
     reported: Option<(u64, Option<ReplicaId>, State)>,
-}
-
-codec_struct! {
-    Common {
-        config, process, now, random, peers, outbox, term, vote, committed, log, status, lost_up_to, leader,
-        leaderless_terms, follower, reads, last_contact, promised_until, election_timer, heartbeat_timer, own_timing, cluster_timing,
-        no_step_down_before, failed_terms,
-        disk, has_disk_space, is_apply_stalled, is_apply_paused, applying,
-        duplicate_evidence, estimator, crash, out, reported
-     }
 }
 
 impl Raft {

@@ -1,14 +1,10 @@
 //! Seeded random numbers for election timeouts.
 
-use crate::{Config, codec_struct};
+use crate::Config;
 
 /// A SplitMix64 generator, which produces the same sequence on every platform.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Random(pub(crate) u64);
-
-codec_struct! {
-    Random { 0 }
-}
 
 impl Random {
     /// Mixes the replica id and incarnation number into the seed, so that replicas with the same

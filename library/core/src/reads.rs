@@ -14,7 +14,7 @@ use crate::leader::Leader;
 use crate::message::Body;
 use crate::queries::LeaderQuery;
 use crate::raft::Common;
-use crate::{Rejection, ReplicaId, codec_enum, codec_struct};
+use crate::{Rejection, ReplicaId};
 
 /// The maximum number of reads that can wait for a read index.
 const READS_MAX: usize = 1 << 16;
@@ -34,10 +34,6 @@ pub(crate) enum Reader {
         number: u64,
         query: Bytes,
     },
-}
-
-codec_enum! {
-    Reader as "reader" { Local { ticket } = 0, Follower { id, number } = 1, LeaderQuery { from, number, query } = 2 }
 }
 
 /// The reads that are waiting for a read index. Reads are processed in rounds. On the leader, a
@@ -63,11 +59,6 @@ struct Round {
     /// The commit index at the start of the round, which becomes the leader's read index.
     index: u64,
     readers: Vec<Reader>,
-}
-
-codec_struct! {
-    Reads { waiting, rounds, number, began_at, is_repeat_due }
-    Round { number, index, readers }
 }
 
 impl Reads {

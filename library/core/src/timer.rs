@@ -1,9 +1,5 @@
 //! A timer on the monotonic clock.
 
-use bytes::{Bytes, BytesMut};
-
-use crate::codec::{Codec, DecodeError, Format};
-
 /// A deadline on the monotonic clock, or `None` if the timer is stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Timer(pub(crate) Option<u64>);
@@ -29,19 +25,5 @@ impl Timer {
 
     pub(crate) fn is_due(self, now: u64) -> bool {
         self.0.is_some_and(|deadline| deadline <= now)
-    }
-}
-
-/// The flight recorder stores a stopped timer as `u64::MAX`.
-impl Codec for Timer {
-    crate::wire_by_default!();
-
-    fn encode_as(&self, format: Format, out: &mut BytesMut) {
-        self.0.unwrap_or(u64::MAX).encode_as(format, out);
-    }
-
-    fn decode_as(format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
-        let deadline = u64::decode_as(format, input)?;
-        Ok(Self((deadline != u64::MAX).then_some(deadline)))
     }
 }

@@ -4,7 +4,7 @@ use core::mem;
 
 use crate::estimator::{ROUND_TRIPS, TIMEOUT_MAX};
 use crate::raft::Common;
-use crate::{ReplicaId, Timing, codec_struct};
+use crate::{ReplicaId, Timing};
 
 /// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
 /// leader quickly after a long partition.
@@ -22,8 +22,6 @@ pub(crate) struct Crash {
     /// The time until which elections are retried quickly.
     until: u64,
 }
-
-codec_struct! { Crash { leader, until } }
 
 impl Common {
     /// Returns the effective election timeout, in nanoseconds.

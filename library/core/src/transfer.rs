@@ -10,7 +10,7 @@ use crate::leader::Leader;
 use crate::message::Body;
 use crate::progress::Progress;
 use crate::raft::Common;
-use crate::{Member, ReplicaId, StepDown, codec_struct};
+use crate::{Member, ReplicaId, StepDown};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -20,10 +20,6 @@ pub(crate) struct Transfer {
     pub(crate) until: u64,
     /// Whether TimeoutNow was sent.
     pub(crate) is_sent: bool,
-}
-
-codec_struct! {
-    Transfer { to, until, is_sent }
 }
 
 impl Leader {

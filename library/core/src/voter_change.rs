@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::leader::Leader;
 use crate::raft::Common;
-use crate::{ChangeError, EntryKind, Membership, Proposal, ReplicaId, codec_struct};
+use crate::{ChangeError, EntryKind, Membership, Proposal, ReplicaId};
 
 /// The probe that all attempts at one change share.
 ///
@@ -26,8 +26,6 @@ pub(crate) struct Probe {
     /// When the probe was appended, or when a voter that it waits for last made progress.
     pub(crate) progress_at: u64,
 }
-
-codec_struct! { Probe { index, caught_up, progress_at } }
 
 impl Leader {
     /// Checks that the voters of `next` can commit entries, and appends a probe if there is none.

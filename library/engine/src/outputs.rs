@@ -4,7 +4,6 @@ use little_raft_core::{Message, RaftEvent};
 
 use crate::error::StopReason;
 use crate::event::Event;
-use crate::flight_recorder::RecordingChunk;
 use crate::log_writer::LogWork;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
@@ -28,8 +27,6 @@ pub struct EngineOutputs<M: RawStateMachine> {
     pub apply: Vec<ApplyWork<M>>,
     /// File I/O for lagging replicas.
     pub files: Vec<FileWork>,
-    /// A chunk of the flight recording. Chunks must be stored in order.
-    pub record: Option<RecordingChunk>,
     /// Events for the log and the observer.
     pub events: Vec<Event>,
     /// Completed requests whose callers must be woken.
@@ -47,7 +44,6 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
             write: None,
             apply: Vec::new(),
             files: Vec::new(),
-            record: None,
             events: Vec::new(),
             ended: Completions::default(),
             stop: None,

@@ -66,7 +66,6 @@
 //!
 //! - `net` (default): the built-in TCP transport.
 //! - `tls`: mutual TLS for that transport.
-//! - `recorder`: the flight recorder, which explains elections after the fact.
 //! - `testing`: conformance checks for state machines, storages and transports.
 //!
 //! # Related crates

@@ -69,12 +69,6 @@ pub struct Options {
     pub lease_duration: Option<Duration>,
     /// The maximum drift between two clocks during one lease. Defaults to 10 ms.
     pub clock_drift: Duration,
-
-    /// The disk space for the flight recorder, in bytes. Defaults to 64 MiB, and 0 disables the
-    /// recorder. With a custom storage, recording also requires a
-    /// [`data_dir`](crate::Builder::data_dir).
-    #[cfg(feature = "recorder")]
-    pub recorder_bytes: u64,
 }
 
 impl Default for Options {
@@ -95,8 +89,6 @@ impl Default for Options {
             max_cluster_version: engine.max_version,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
-            #[cfg(feature = "recorder")]
-            recorder_bytes: 64 << 20,
         }
     }
 }

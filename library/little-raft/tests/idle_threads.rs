@@ -25,9 +25,7 @@ fn idle_replica_of_three_has_twelve_threads() {
             .data_dir(dir.0.join(id.to_string()))
             .timing(timing())
             .bootstrap(|bootstrap| bootstrap.wait_for_all = true)
-            .options(|options| {
-                (options.recorder_bytes, options.timeout) = (0, Duration::from_secs(2))
-            })
+            .options(|options| options.timeout = Duration::from_secs(2))
             .start(Journal::default)
             .expect("replica should start")
     };

@@ -10,8 +10,6 @@
 
 pub mod clock;
 pub mod pool;
-#[cfg(feature = "recorder")]
-pub mod recorder;
 
 mod bootstrap;
 mod corruption;

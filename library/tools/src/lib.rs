@@ -5,10 +5,8 @@
 //! - [`skip`] skips a poison entry.
 //! - [`inspect`] reads the identity of a replica that has not started.
 //! - [`replay`] applies exported entries to a state machine outside of a cluster.
-//! - [`record`] replays the flight recorder, to explain elections.
 
 pub mod inspect;
-pub mod record;
 pub mod recover;
 pub mod replay;
 pub mod restore;

@@ -45,8 +45,6 @@ pub enum Mode {
     Watch,
     /// Displays a live cluster and allows actions on it.
     Demo,
-    /// Replays a recording.
-    Play,
 }
 
 #[derive(Serialize)]
@@ -78,19 +76,6 @@ pub fn files(about: About) -> Router {
             get(|Path(name): Path<String>| async move { file(&name) }),
         )
         .layer(map_response(guarded))
-}
-
-/// Returns a router that serves the dashboard for a recording.
-pub fn play(recording: &Recording) -> Router {
-    let about = About {
-        mode: Mode::Play,
-        endpoints: Vec::new(),
-        max_replicas: 0,
-    };
-    let recording = serde_json::to_string(recording).expect("value should serialize to JSON");
-    let recording: axum::body::Bytes = recording.into();
-    let answer = || async move { ([(header::CONTENT_TYPE, "application/json")], recording) };
-    files(about).route("/recording", get(answer))
 }
 
 /// Returns a response that streams `values` as server-sent events.

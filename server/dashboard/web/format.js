@@ -3,7 +3,7 @@
 /** Unix timestamps are larger than this, whereas simulated runs start at zero. */
 const FIRST_DATE = 1e11;
 
-export const isDate = time => time > FIRST_DATE;
+const isDate = time => time > FIRST_DATE;
 
 export const number = value => Math.round(value).toLocaleString('en-US');
 

@@ -46,7 +46,7 @@ const actions = {
     setLanguage(state.language === 'en' ? 'zh' : 'en');
     remember(state.language);
   },
-  /** Shows the recording `file`, or the default view if it is empty. */
+  /** Shows the recording `file`, or the live cluster if it is empty. */
   show(file) {
     history.replaceState(null, '', file ? `#${file}` : location.pathname + location.search);
     showChosen();
@@ -81,10 +81,9 @@ async function load(path) {
 async function showChosen() {
   state.recording?.player.pause();
   const file = decodeURIComponent(location.hash.slice(1));
-  const path = file ? `recordings/${file}` : state.about.mode === 'play' ? 'recording' : null;
-  if (!path) return set({ recording: null, failed: null });
+  if (!file) return set({ recording: null, failed: null });
   try {
-    const { frames, ...rest } = await load(path);
+    const { frames, ...rest } = await load(`recordings/${file}`);
     const past = new History();
     frames.forEach(frame => past.add(frame));
     return set({ recording: { ...rest, file, history: past, player: new Player(past.frames, changed), kinds: kindsIn(frames) }, failed: null });
@@ -112,7 +111,7 @@ async function start() {
     setTimeout(start, 1000);
     return;
   }
-  if (state.about.mode !== 'play') watchGroup();
+  watchGroup();
   addEventListener('hashchange', showChosen);
   showChosen();
 }

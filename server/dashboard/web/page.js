@@ -26,7 +26,6 @@ export function Page({ state, actions }) {
 }
 
 function Top({ state: { about, recording }, actions, words }) {
-  const own = about?.mode === 'play' ? words.thisRecording : words.liveGroup;
   return html`
     <header class="top">
       <span class="brand"><img src="icon.svg" alt="" width="22" height="22" />${words.title}</span>
@@ -34,7 +33,7 @@ function Top({ state: { about, recording }, actions, words }) {
       ${about?.recordings?.length > 0 && html`
         <label>${words.show}
           <select onChange=${event => actions.show(event.target.value)}>
-            <option value="" selected=${!recording?.file}>${own}</option>
+            <option value="" selected=${!recording}>${words.liveGroup}</option>
             ${about.recordings.map(({ file, title }) => html`
               <option key=${file} value=${file} selected=${recording?.file === file}>${title[words.language]}</option>`)}
           </select>
@@ -128,7 +127,7 @@ function Group({ history, frame, messages, kinds, time, start, told, past, lost,
         ${children}
       </div>
       <${Timeline} ...${{ history, frame, past, start, choose }} />
-      <${Plots} history=${history} frame=${frame} whole=${start !== null} />
+      <${Plots} history=${history} frame=${frame} />
     </div>`;
 }
 

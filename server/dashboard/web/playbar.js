@@ -1,7 +1,7 @@
 // The playback controls for a recording.
 
 import { html, useLayoutEffect } from './preact.js';
-import { clock, isDate, long, sinceStart } from './format.js';
+import { long, sinceStart } from './format.js';
 import { speeds } from './player.js';
 import { Button } from './shared.js';
 import { useWords } from './words.js';
@@ -12,7 +12,7 @@ export function PlayBar({ player, start }) {
   // be missed.
   useLayoutEffect(() => listenToKeys(player), [player]);
   const { at, frames, time, playing, skipped } = player;
-  const moment = `${sinceStart(time - start)}${isDate(time) ? `, ${clock(time)}` : ''}`;
+  const moment = sinceStart(time - start);
   return html`
     <section class="playbar" aria-label=${words.modes.play}>
       <div class="buttons">

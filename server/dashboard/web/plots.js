@@ -1,7 +1,7 @@
 // Charts of the cluster's metrics over the last few minutes.
 
 import { html, useEffect, useRef, useState } from './preact.js';
-import { isDate, number, short } from './format.js';
+import { number, short } from './format.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
 
@@ -21,14 +21,14 @@ const plots = [
   { title: 'stages', lines: Object.fromEntries(stages.map((stage, at) => [stage, figures => figures.stages[at] || null])), show: time },
 ];
 
-export function Plots({ history, frame, whole }) {
+export function Plots({ history, frame }) {
   const words = useWords();
   const end = history.last.time;
-  const samples = whole ? history.samples : history.samples.filter(sample => sample.time > end - SHOWN);
+  const samples = history.samples.filter(sample => sample.time > end - SHOWN);
   if (!samples.some(({ figures }) => figures)) return null;
   return html`
     <section class="plots" aria-labelledby="plots">
-      <h2 id="plots">${whole ? words.wholeRun : words.plots}</h2>
+      <h2 id="plots">${words.plots}</h2>
       <div>${plots.map(plot => html`<${Plot} key=${plot.title} plot=${plot} samples=${samples} now=${frame.time} />`)}</div>
     </section>`;
 }
@@ -101,7 +101,7 @@ function optionsOf(plot, width, setUnder) {
 }
 
 /** Formats an axis tick given in seconds. Seconds are shown only if ticks are less than a minute apart. */
-const moment = (at, step) => (isDate(at * 1000) ? new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5) : `${at} s`);
+const moment = (at, step) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5);
 
 function useDark() {
   const query = matchMedia('(prefers-color-scheme: dark)');

@@ -21,7 +21,6 @@ const en = {
   modes: { watch: 'Live cluster', demo: 'Demo', play: 'Recording' },
   show: 'Show',
   liveGroup: 'Live cluster',
-  thisRecording: 'This recording',
   health: 'Health',
 
   empty: 'No replicas discovered yet.',
@@ -127,7 +126,6 @@ const en = {
   watching: key => `Changes to ${key} will appear here.`,
 
   plots: 'Last five minutes',
-  wholeRun: 'Entire run',
   plotTitles: { writes: 'Throughput (writes/s)', times: 'Write latency', flushes: 'Syncs per write', stages: 'Latency by stage' },
   lines: { writes: 'writes', median: 'median', p99: 'p99', flushes: 'syncs', queued: 'queued', flushed: 'until synced', committed: 'until committed', applied: 'until applied' },
   units: { ms: 'ms', s: 's', min: 'min', h: 'h', d: 'd' },
@@ -143,7 +141,6 @@ const zh = {
   modes: { watch: '运行中的集群', demo: '演示', play: '录像' },
   show: '显示',
   liveGroup: '运行中的集群',
-  thisRecording: '这段录像',
   health: '健康状况',
 
   empty: '还没有已知的副本。',
@@ -247,7 +244,6 @@ const zh = {
   watching: key => `${key} 的变化会显示在这里。`,
 
   plots: '最近几分钟',
-  wholeRun: '整个过程',
   plotTitles: { writes: '每秒写入次数', times: '写入延迟', flushes: '每次写入的刷盘次数', stages: '各阶段延迟' },
   lines: { writes: '写入', median: '中位数', p99: 'p99', flushes: '刷盘', queued: '排队', flushed: '到刷盘', committed: '到提交', applied: '到应用' },
   units: { ms: '毫秒', s: '秒', min: '分钟', h: '小时', d: '天' },

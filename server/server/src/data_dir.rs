@@ -1,13 +1,11 @@
 //! The layout of a data directory: the log, plus either the store (full member) or a marker file
 //! (witness).
 
-use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use little_raft::cluster::ReplicaId;
 use little_raft::storage::Identity;
 use little_raft_tools::inspect;
 use little_raft_wal::{Disk, RealDisk};
@@ -91,36 +89,6 @@ pub(crate) fn store_file(data_dir: &Path) -> PathBuf {
 /// Returns the path of the key that signs this member's simple tokens.
 pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
     data_dir.join("token.key")
-}
-
-/// Returns the path of the member names file. Each line holds an ID, a space and a name.
-fn names_file(data_dir: &Path) -> PathBuf {
-    data_dir.join("names")
-}
-
-/// Saves the member names to a file for the `replay` command. That command cannot read the names
-/// from the store, because a running server holds the store's lock.
-pub(crate) fn save_names<'a>(
-    data_dir: &Path,
-    names: impl Iterator<Item = (ReplicaId, &'a str)>,
-) -> io::Result<()> {
-    let noted = self::names(data_dir);
-    let mut all = noted.clone();
-    let names = names.filter(|(_, name)| !name.is_empty());
-    all.extend(names.map(|(id, name)| (id.to_string(), name.to_owned())));
-    if all == noted {
-        return Ok(());
-    }
-    let lines = all.iter().map(|(id, name)| format!("{id} {name}\n"));
-    create(&names_file(data_dir))?.write_all(lines.collect::<String>().as_bytes())
-}
-
-/// Returns the saved names by ID, or an empty map if the file is missing or unreadable.
-pub(crate) fn names(data_dir: &Path) -> BTreeMap<String, String> {
-    let text = fs::read_to_string(names_file(data_dir)).unwrap_or_default();
-    let pairs = text.lines().filter_map(|line| line.split_once(' '));
-    let pairs = pairs.filter(|(id, name)| !id.is_empty() && !name.is_empty());
-    pairs.map(|(id, name)| (id.into(), name.into())).collect()
 }
 
 /// Creates the data directory, or checks that an existing directory belongs to the same kind of

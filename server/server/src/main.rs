@@ -13,7 +13,6 @@ use little_raft_cli::demo::{self, DemoArgs, DemoError};
 use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
 use little_raft_server::config::{ServeArgs, environment, go_flags};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
-use little_raft_server::replay::{self, PlayError, ReplayArgs};
 use little_raft_server::serve::{self, ServeError};
 use little_raft_server::skip::{self, SkipArgs};
 use mimalloc::MiMalloc;
@@ -43,7 +42,6 @@ enum Command {
     /// cluster.
     Recover(RecoverArgs),
     Skip(SkipArgs),
-    Replay(ReplayArgs),
     /// Run a three-member demo cluster that shows elections, writes, reads, failover and restarts.
     Demo(DemoArgs),
     #[command(flatten)]
@@ -75,7 +73,6 @@ fn main() -> ExitCode {
         Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
         Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
         Command::Skip(args) => end(skip::run(&args), failure),
-        Command::Replay(args) => end(replay::run(&args), PlayError::exit_code),
         Command::Demo(args) => end(demo::run(&args), DemoError::exit_code),
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
         Command::Snapshot(command) => {
@@ -120,15 +117,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let hidden: Vec<clap::Arg> = shared.map(|arg| arg.clone().hide(true)).collect();
     let hide =
         |command: clap::Command, name| command.mut_subcommand(name, |own| own.args(hidden.clone()));
-    let apart = [
-        "serve",
-        "recover",
-        "skip",
-        "replay",
-        "demo",
-        "completion",
-        "manual",
-    ];
+    let apart = ["serve", "recover", "skip", "demo", "completion", "manual"];
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {

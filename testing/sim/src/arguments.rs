@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
@@ -38,9 +37,6 @@ pub(crate) struct Arguments {
     /// Print each event
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Run only the first seed, and write its flight recordings to this file
-    #[arg(long, value_name = "FILE")]
-    pub(crate) record: Option<PathBuf>,
     /// Continue after a seed fails
     #[arg(long)]
     pub(crate) keep_going: bool,
@@ -72,10 +68,7 @@ impl Arguments {
     }
 
     pub(crate) fn range(&self) -> Range<u64> {
-        let seeds = match self.record {
-            Some(_) => 1,
-            None => self.minutes.map_or(self.seeds, |_| u64::MAX),
-        };
+        let seeds = self.minutes.map_or(self.seeds, |_| u64::MAX);
         self.start..self.start.saturating_add(seeds)
     }
 
@@ -88,7 +81,6 @@ impl Arguments {
             faults: faults.unwrap_or_else(|text| wrong(text).exit()),
             fault_ms: self.fault_ms,
             trace: self.trace,
-            record: self.record.is_some(),
             upgrade: self.upgrade,
             disks: self.disks,
         }

@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use clap::Parser;
 use little_raft_sim::{Histogram, Report, in_order};
-use little_raft_tools::record::simulated;
 
 use arguments::Arguments;
 use print::Tally;
@@ -21,10 +20,8 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let started_at = Instant::now();
     let mut tally = Tally::default();
-    let mut records = Vec::new();
     let visit = |report: &Report| {
         tally.add(report);
-        records.clone_from(&report.records);
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.keep_going;
         if has_failed || arguments.is_over(started_at.elapsed()) {
@@ -37,12 +34,6 @@ fn main() -> ExitCode {
     let run = |seed| Histogram::simulate(&options, seed);
     in_order(arguments.range(), arguments.jobs(), run, visit);
     print::tally(&tally, started_at.elapsed(), &arguments);
-    if let Some(file) = &arguments.record
-        && let Err(error) = simulated::write(file, &records)
-    {
-        eprintln!("failed to write {}: {error}", file.display());
-        return ExitCode::FAILURE;
-    }
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
     ExitCode::from(u8::from(!tally.failed.is_empty() || is_uncovered))
 }

@@ -3,8 +3,6 @@
 use std::any::Any;
 use std::fmt;
 
-use little_raft_tools::record::playback::Record;
-
 use crate::coverage::Coverage;
 
 /// A violated invariant.
@@ -60,8 +58,6 @@ pub struct Report {
     pub unknown: u64,
     /// The last index that was committed.
     pub committed: u64,
-    /// The replicas' flight recordings, if enabled in the [options](crate::Options::record).
-    pub records: Vec<Record>,
     /// The number of times each coverage point was reached.
     pub coverage: Coverage,
     /// The violated invariant, if any.

@@ -3,9 +3,6 @@
 
 use std::process::Command;
 
-use little_raft_sim::{Histogram, Simulation};
-use little_raft_tools::record::{simulated, timeline_of};
-
 fn last_line(arguments: &[&str]) -> String {
     let command = Command::new(env!("CARGO_BIN_EXE_littleraft-sim"))
         .args(arguments)
@@ -42,30 +39,4 @@ fn summary_is_independent_of_job_count() {
         assert!(alone.contains(&format!("\"{name}\": ")), "{alone}");
     }
     assert!(alone.contains("\"coverage\": {\""), "{alone}");
-}
-
-#[test]
-fn recording_file_matches_the_run() {
-    let file = format!("{}/run-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-    last_line(&["--start", "7", "--fault-ms", "2000", "--record", &file]);
-    let written = simulated::read(file.as_ref()).expect("recording should be readable");
-
-    let mut simulation =
-        Simulation::new(Histogram::default, |chance| vec![chance.below(200) as u8]);
-    simulation.options.fault_ms = 2_000;
-    simulation.options.record = true;
-    let events = |records| {
-        format!(
-            "{:?}",
-            timeline_of(records).expect("recordings should replay")
-        )
-    };
-    let run = simulation.run(7).records;
-    assert!(events(&run).contains("Leader"));
-    assert!(events(&written) == events(&run));
-
-    let whole = std::fs::read(&file).expect("recording should be readable");
-    std::fs::write(&file, &whole[..whole.len() - 1]).expect("recording should be writable");
-    assert!(simulated::read(file.as_ref()).is_err());
-    std::fs::remove_file(file).expect("recording should be removable");
 }

@@ -20,12 +20,3 @@ fn seed_determines_the_run() {
     assert_eq!(run(3), run(3));
     assert_ne!(run(1).hash, run(2).hash);
 }
-
-#[test]
-fn recording_does_not_affect_the_run() {
-    let mut simulation = Histogram::simulation(&Options::default());
-    simulation.options.record = true;
-    let recorded = simulation.run(3);
-    assert_eq!(recorded.hash, run(3).hash);
-    assert!(!recorded.records.is_empty());
-}

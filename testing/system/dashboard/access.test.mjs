@@ -12,7 +12,7 @@ before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
 for (const colorScheme of ['light', 'dark']) {
-  for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }, { mode: 'play' }]) {
+  for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }, { showsRecording: true }]) {
     test(`axe finds nothing serious: ${colorScheme}, ${JSON.stringify(server)}`, () => withPage(browser, server, { colorScheme }, async page => {
       if (server.mode === 'watch') await page.locator('.long button').nth(3).click();
       // The content security policy blocks external scripts, but it does not block scripts that the
@@ -63,7 +63,7 @@ test('events can be navigated with the arrow keys', () => withPage(browser, {}, 
 /** Waits until the recording shows frame `at`. */
 const moment = (page, at) => page.waitForFunction(value => document.querySelector('.playbar input')?.value === value, String(at));
 
-test('keyboard shortcuts work as soon as the controls appear', () => withPage(browser, { mode: 'play' }, {}, async page => {
+test('keyboard shortcuts work as soon as the controls appear', () => withPage(browser, { showsRecording: true }, {}, async page => {
   await page.addInitScript(() => new MutationObserver((_, observer) => {
     if (!document.querySelector('.playbar')) return;
     observer.disconnect();
@@ -73,7 +73,7 @@ test('keyboard shortcuts work as soon as the controls appear', () => withPage(br
   await moment(page, 1);
 }));
 
-test('a recording plays with space, and steps with the arrows', () => withPage(browser, { mode: 'play' }, {}, async page => {
+test('a recording plays with space, and steps with the arrows', () => withPage(browser, { showsRecording: true }, {}, async page => {
   await page.keyboard.press('ArrowRight');
   await page.keyboard.press('ArrowRight');
   await moment(page, 2);
@@ -88,7 +88,7 @@ test('timers are hidden with reduced motion', () => withPage(browser, {}, { redu
   assert.equal(await page.locator('.timer').count(), 0);
 }));
 
-test('nothing moves with reduced motion', () => withPage(browser, { mode: 'play' }, { reducedMotion: 'reduce' }, async page => {
+test('nothing moves with reduced motion', () => withPage(browser, { showsRecording: true }, { reducedMotion: 'reduce' }, async page => {
   await page.keyboard.press('Space');
   const places = await page.evaluate(async () => {
     const seen = {};

@@ -45,7 +45,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     const path = new URL(request.url, 'http://host').pathname.slice(1);
     const json = value => response.setHeader('Content-Type', 'application/json').end(JSON.stringify(value));
     if (path === 'about') return json({ mode, endpoints: ['127.0.0.1:2379', '127.0.0.1:2381', '127.0.0.1:2383'], max_replicas: 10, recordings: [{ file: 'election.json', title: recording().title }] });
-    if (path === 'recording' || path === 'recordings/election.json') return json(recording(options));
+    if (path === 'recordings/election.json') return json(recording(options));
     if (path === 'do') {
       let body = '';
       for await (const part of request) body += part;

@@ -8,9 +8,9 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-for (const mode of ['watch', 'demo', 'play']) {
+for (const [name, server] of Object.entries({ watch: {}, demo: { mode: 'demo' }, recording: { showsRecording: true } })) {
   for (const [size, long] of [[3, false], [5, true], [7, false], [7, true]]) {
-    test(`${mode}, ${size} replicas${long ? ' with long names' : ''}`, () => withPage(browser, { mode, size, long, down: size > 3 ? [1] : [] }, {}, async page => {
+    test(`${name}, ${size} replicas${long ? ' with long names' : ''}`, () => withPage(browser, { ...server, size, long, down: size > 3 ? [1] : [] }, {}, async page => {
       for (const language of ['en', 'zh-CN']) {
         if (language !== 'en') await page.getByRole('button', { name: '中文' }).click();
         await page.locator(`html[lang="${language}"]`).waitFor();

@@ -1,6 +1,6 @@
 // Tests a new user's first steps with real servers: write a key, kill the leader, read the
-// explanation of the failover, and read the key back. The test then replays the recording. With
-// PICTURE=file.png, it also saves the README's screenshot.
+// explanation of the failover, and read the key back. The test then steps through a bundled
+// recording. With PICTURE=file.png, it also saves the README's screenshot.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -86,13 +86,12 @@ test('a new user writes a key, kills the leader and sees the failover explained'
       await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
       await button('Get').click();
       await answers.getByText('greeting = hello').nth(1).waitFor();
-    });
 
-    await withProgram(['replay', ...['1', '2', '3'].map(name => join(dir, name))], async page => {
-      const events = page.getByRole('list', { name: 'Events' });
-      const cause = events.getByRole('button', { name: /started an election: leader .* has closed its connections/ }).first();
-      await cause.click();
-      await cause.and(page.locator('[aria-current]')).waitFor();
+      await page.getByRole('combobox', { name: 'Show' }).selectOption('figure_8.json');
+      await button('Play').waitFor();
+      const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
+      await events.nth(3).click();
+      await page.waitForFunction(() => document.querySelector('.playbar input').value > 0);
       const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
       const there = Number(await slider.inputValue());
       const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);

@@ -1,7 +1,6 @@
-//! Binary encoding. A single field list per type defines its encoding in messages, in the on-disk
-//! log and in the flight recorder.
+//! Binary encoding. A single field list per type defines its encoding in messages and on disk.
 //!
-//! Decoding [`Format::Wire`] never panics and never allocates more than the length of the input.
+//! Decoding never panics and never allocates more than the length of the input.
 
 mod fields;
 mod macros;
@@ -39,20 +38,7 @@ impl fmt::Display for DecodeError {
 
 impl core::error::Error for DecodeError {}
 
-/// The encoding format. Both formats contain the same fields in the same order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// The stable format for messages and the on-disk log. Integers are little-endian and have a
-    /// fixed size.
-    Wire,
-    /// The format of the flight recorder, which stores a replica's inputs so that
-    /// [`Raft`](crate::Raft) can replay them. Integers are varints. Only the length of a command is
-    /// stored, because the algorithm never inspects commands. A recording can only be read by the
-    /// version that wrote it.
-    Record,
-}
-
-/// A type with a stable encoding.
+/// A type with a stable encoding. Integers are little-endian and have a fixed size.
 pub trait Codec: Sized {
     /// Appends the encoding of `self` to `out`.
     fn encode(&self, out: &mut BytesMut);
@@ -84,23 +70,5 @@ pub trait Codec: Sized {
             return Err(DecodeError::Trailing(input.len()));
         }
         Ok(value)
-    }
-
-    /// Encodes `self` in the given format. The default implementation ignores the format and calls
-    /// [`Codec::encode`].
-    #[doc(hidden)]
-    fn encode_as(&self, _format: Format, out: &mut BytesMut) {
-        self.encode(out);
-    }
-
-    /// Decodes a value in the given format. The default implementation ignores the format and calls
-    /// [`Codec::decode`].
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Codec::decode`].
-    #[doc(hidden)]
-    fn decode_as(_format: Format, input: &mut Bytes) -> Result<Self, DecodeError> {
-        Self::decode(input)
     }
 }

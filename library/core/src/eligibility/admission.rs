@@ -8,7 +8,7 @@
 use super::incarnation::is_later;
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{IgnoreReason, Membership, Message, ReplicaId, codec_struct};
+use crate::{IgnoreReason, Membership, Message, ReplicaId};
 
 /// The data directory and the current incarnation of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -18,10 +18,6 @@ pub(crate) struct Peer {
     incarnation: u64,
     /// The highest [`Message::bound_in`] seen from this directory.
     bound_in: u64,
-}
-
-codec_struct! {
-    Peer { directory_id, incarnation, bound_in }
 }
 
 impl Common {

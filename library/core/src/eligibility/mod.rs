@@ -22,7 +22,7 @@ mod rollback;
 use alloc::collections::BTreeSet;
 
 use crate::raft::Common;
-use crate::{HardState, LogId, ReplicaId, codec_enum};
+use crate::{HardState, LogId, ReplicaId};
 pub(crate) use admission::Peer;
 pub use instance::InstanceId;
 pub use readmission::DEMOTION_SILENCE;
@@ -49,13 +49,6 @@ pub(crate) enum MemberStatus {
     Diverged { at: LogId },
     /// The data directory is an outdated copy.
     RolledBack,
-}
-
-codec_enum! {
-    MemberStatus as "member status" {
-        Joining = 0, Bootstrapping { silent, until } = 1, Member = 2, Removed { version } = 3,
-        Wiped { version } = 4, Diverged { at } = 5, RolledBack = 6
-    }
 }
 
 /// What a replica may do in elections.

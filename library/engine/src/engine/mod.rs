@@ -14,7 +14,8 @@ use std::mem;
 
 use little_raft_core::message::Body;
 use little_raft_core::{
-    Apply, Codec, EntryKind, IgnoreReason, Input, LogId, Message, Now, RaftEvent, ReplicaId, Write,
+    Apply, Codec, EntryKind, IgnoreReason, Input, LogId, Message, Now, Raft, RaftEvent, ReplicaId,
+    Write,
 };
 
 use self::leader_timers::LeaderTimers;
@@ -25,7 +26,6 @@ use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Rejected;
 use crate::event::explain;
-use crate::flight_recorder::RecordedRaft;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::is_due;
 use crate::log_writer::LogWork;
@@ -48,9 +48,7 @@ use crate::telemetry::collector::EventCollector;
 /// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
 /// documentation for how to drive it.
 pub struct Engine<M: RawStateMachine> {
-    /// The Raft core. Its inputs go to the flight recorder, so that `little-raft replay` can replay
-    /// them.
-    raft: RecordedRaft,
+    raft: Raft,
     clock: ClusterClock,
     config: EngineConfig,
 
@@ -185,7 +183,6 @@ impl<M: RawStateMachine> Engine<M> {
         // time out.
         self.expire(now);
         self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
-        self.outputs.record = self.raft.take_record(now);
         mem::take(&mut self.outputs)
     }
 

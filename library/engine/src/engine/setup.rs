@@ -1,6 +1,6 @@
 //! Construction of an engine, and accessors for its driver.
 
-use little_raft_core::{Config, ConfigError, Input, Now, Raft, Restored};
+use little_raft_core::{Config, ConfigError, Input, Now, Restored};
 
 use super::*;
 
@@ -58,7 +58,7 @@ impl<M: RawStateMachine> Engine<M> {
             compaction,
             snapshot_sender,
             events: EventCollector::new(engine.is_observed, raft.membership().version),
-            raft: RecordedRaft::new(raft),
+            raft,
             outputs: EngineOutputs::default(),
         })
     }
@@ -66,16 +66,6 @@ impl<M: RawStateMachine> Engine<M> {
     /// Enables periodic comparison of state digests.
     pub fn compare_digests(&mut self) {
         self.has_digests = true;
-    }
-
-    /// Starts the flight recorder.
-    pub fn record(&mut self, now: Now) {
-        self.raft.record(self.clock.tick(now));
-    }
-
-    /// Restarts the flight recording after a short delay, because part of it was lost.
-    pub fn lose_record(&mut self, now: Now) {
-        self.raft.lose_record(now);
     }
 
     /// Returns the Raft core.

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use little_raft_core::{Input, LeaderQuery, Now};
+use little_raft_core::{Input, LeaderQuery, Now, Raft};
 
 use crate::after;
 use crate::error::ReadError;
-use crate::flight_recorder::RecordedRaft;
 use crate::pending::{Responder, Wait};
 use crate::requests::completions::Completions;
 
@@ -42,7 +41,7 @@ impl LeaderQueries {
     pub fn submit_query(
         &mut self,
         now: Now,
-        raft: &mut RecordedRaft,
+        raft: &mut Raft,
         number: u64,
         query: Bytes,
         answer: Responder<Bytes, ReadError>,
@@ -57,7 +56,7 @@ impl LeaderQueries {
     }
 
     /// Resends all pending queries.
-    pub fn repeat(&mut self, now: Now, raft: &mut RecordedRaft) {
+    pub fn repeat(&mut self, now: Now, raft: &mut Raft) {
         self.repeat_at = after(now, raft.election_timeout());
         for (number, (query, _)) in &self.sent {
             raft.step(now, Input::Query(*number, query.clone()));

@@ -24,7 +24,6 @@ use bytes::Bytes;
 use little_raft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
 
 use crate::error::{ProposeError, UnknownCause};
-use crate::flight_recorder::RecordedRaft;
 use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
@@ -102,7 +101,7 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Sends the commands that are due to the leader.
-    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, ended: &mut Completions) {
+    pub fn send(&mut self, now: Now, raft: &mut Raft, ended: &mut Completions) {
         while is_due(self.send_at(raft), now) {
             self.term = raft.term();
             let next = self.has_sendable().then(|| self.unsent.pop_front());
@@ -186,7 +185,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Passes a proposal to the Raft core as the successor of the last attempt, and returns its
     /// number.
-    fn propose(&mut self, now: Now, raft: &mut RecordedRaft, mut proposal: Proposal) -> u64 {
+    fn propose(&mut self, now: Now, raft: &mut Raft, mut proposal: Proposal) -> u64 {
         self.noop_at = after(now, raft.election_timeout());
         let number = self.numbers.take();
         proposal.after = self.sent.back().map_or(0, |last| last.number);

@@ -3,10 +3,9 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Input, Now};
+use little_raft_core::{Input, Now, Raft};
 
 use crate::error::ReadError;
-use crate::flight_recorder::RecordedRaft;
 use crate::pending::Wait;
 use crate::requests::completions::Completions;
 
@@ -50,7 +49,7 @@ impl<M: 'static> Reads<M> {
 
     /// Requests read indices for new reads, if a leader is known. The core repeats the requests
     /// after a leader change.
-    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft) {
+    pub fn send(&mut self, now: Now, raft: &mut Raft) {
         if raft.leader().is_none() {
             return;
         }
@@ -61,7 +60,7 @@ impl<M: 'static> Reads<M> {
     }
 
     /// Requests a read index from the core, and returns the ticket.
-    pub fn request_index(&mut self, now: Now, raft: &mut RecordedRaft) -> u64 {
+    pub fn request_index(&mut self, now: Now, raft: &mut Raft) -> u64 {
         self.last_ticket += 1;
         raft.step(now, Input::Read(self.last_ticket));
         self.last_ticket

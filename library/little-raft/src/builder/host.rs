@@ -126,10 +126,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
         let max_message_bytes = self.peers.0.cluster.max_message_bytes() / 2;
         config.max_message_bytes = config.max_message_bytes.min(max_message_bytes);
-        let (mut engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
-        if settings.record_writer().is_some() {
-            engine.record(self.now());
-        }
+        let (engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
         self.runtime.open();
         Ok((engine, workers))
     }
@@ -141,16 +138,12 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
     ) -> Result<(), StartError> {
         let (settings, peers) = (&self.settings, self.peers.clone());
         let dir = settings.has_data_dir().then(|| settings.chosen_data_dir());
-        let (markers, recorder) = (
-            dir.as_deref().map(SkipMarkers::new),
-            settings.record_writer(),
-        );
+        let markers = dir.as_deref().map(SkipMarkers::new);
         let started = self.runtime.start(
             workers,
             peers,
             member_file.map(|it| (it, settings.plan_bootstrap())),
             markers,
-            recorder,
         );
         self.background = Some(started.map_err(|error| StartError::Thread(error.into()))?);
         Ok(())

@@ -25,8 +25,6 @@ use little_raft_engine::storage::Storage;
 use little_raft_engine::{EngineConfig, Queryable};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
-#[cfg(feature = "recorder")]
-use little_raft_node::recorder::RecordFiles;
 use little_raft_node::{ForeignPeers, RepairOptions, Repairer, SharedStatus};
 
 use self::driver::Driver;
@@ -37,7 +35,7 @@ use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
 use crate::replica::{QueryHandler, Replica};
-use crate::runtime::{RecordWriter, Runtime, RuntimeSettings};
+use crate::runtime::{Runtime, RuntimeSettings};
 use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
 
@@ -449,18 +447,6 @@ impl<M: RawStateMachine> Builder<M> {
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
         let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
         chunk_bytes.min(max_message_bytes / 2)
-    }
-
-    /// Returns the flight recorder's writer, if recording is enabled.
-    fn record_writer(&self) -> Option<RecordWriter> {
-        #[cfg(feature = "recorder")]
-        if self.options.recorder_bytes > 0 && self.has_data_dir() {
-            let disk = Arc::new(little_raft_wal::RealDisk);
-            let mut files =
-                RecordFiles::new(disk, &self.chosen_data_dir(), self.options.recorder_bytes);
-            return Some(Box::new(move |part| files.keep(&part)));
-        }
-        None
     }
 
     fn has_data_dir(&self) -> bool {

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, FileWork, FileWorker, RecordingChunk, Scrubber};
+use little_raft_engine::{EngineInput, FileWork, FileWorker, Scrubber};
 use little_raft_node::pool::{self, Pool};
 use little_raft_node::{Bootstrap, Job, MemberFileWriter, NodeInput, clock};
 use little_raft_wal::drop_from_page_cache;
 
+use super::Runtime;
 use super::stop::lock;
-use super::{RecordWriter, Runtime};
 use crate::client::RemotePeers;
 
 /// The number of bytes that a scan reads between two pauses, which limits it to 10 MB/s.
@@ -24,15 +24,12 @@ pub(crate) struct Background<M: RawStateMachine> {
     pub(super) peers: RemotePeers,
     state: Arc<State>,
     files: Arc<Pool>,
-    recorder: Arc<Pool>,
 }
 
 struct State {
     files: Mutex<FileWorker>,
     scrubber: Mutex<Scrubber>,
     member_file: Option<(Mutex<MemberFileWriter>, Bootstrap)>,
-    /// The flight recorder's writer, and whether it has failed before.
-    recorder: Option<Mutex<(RecordWriter, bool)>>,
 }
 
 impl<M: RawStateMachine> Background<M> {
@@ -42,21 +39,17 @@ impl<M: RawStateMachine> Background<M> {
         files: FileWorker,
         scrubber: Scrubber,
         member_file: Option<(MemberFileWriter, Bootstrap)>,
-        recorder: Option<RecordWriter>,
     ) -> Self {
         let state = State {
             files: Mutex::new(files),
             scrubber: Mutex::new(scrubber),
             member_file: member_file.map(|(writer, bootstrap)| (Mutex::new(writer), bootstrap)),
-            recorder: recorder.map(|writer| Mutex::new((writer, false))),
         };
         Self {
             runtime: runtime.clone(),
             peers,
             state: Arc::new(state),
             files: Pool::on_demand("raft-files", 1),
-            // Every heartbeat is recorded, so the recorder keeps its thread between jobs.
-            recorder: Pool::new("raft-record", 1, Duration::from_secs(10)),
         }
     }
 
@@ -73,24 +66,6 @@ impl<M: RawStateMachine> Background<M> {
                 }
             })
         }));
-    }
-
-    /// Writes a chunk of the flight recording. Returns `false` if the disk cannot keep up.
-    pub(super) fn record(&self, chunk: RecordingChunk) -> bool {
-        let bytes = chunk.bytes.len();
-        let write = self.guarded(|runtime, state| {
-            let Some(recorder) = &state.recorder else {
-                return;
-            };
-            let (write, has_failed) = &mut *lock(recorder);
-            if let (Err(error), false) = (write(chunk), *has_failed) {
-                *has_failed = true;
-                runtime.warn(format!(
-                    "cannot write the flight recording, which will have gaps: {error}"
-                ));
-            }
-        });
-        self.recorder.submit(bytes, write).is_ok()
     }
 
     /// Runs a job on its own thread, so that a long scan or an unresponsive peer delays nothing
@@ -162,6 +137,5 @@ fn scan<M: RawStateMachine>(runtime: &Runtime<M>, scrubber: &mut Scrubber) -> bo
 impl<M: RawStateMachine> Drop for Background<M> {
     fn drop(&mut self) {
         self.files.finish();
-        self.recorder.finish();
     }
 }

@@ -43,9 +43,7 @@ use little_raft_core::{Entry, ReplicaId};
 use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{
-    Applier, ApplyWork, EngineInput, LogWork, RecordingChunk, Unavailable, Workers,
-};
+use little_raft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
 use little_raft_node::pool::Pool;
 use little_raft_node::{
     Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus, SkipMarkers, clock,
@@ -79,9 +77,6 @@ pub(crate) struct RuntimeSettings {
     #[cfg(feature = "testing")]
     pub(crate) partition: crate::partition::Partition,
 }
-
-/// A function that writes a chunk of the flight recording. Its errors do not stop the replica.
-pub(crate) type RecordWriter = Box<dyn FnMut(RecordingChunk) -> io::Result<()> + Send>;
 
 /// A blocking handler for client requests. It returns `None` if the replica has been dropped.
 type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
@@ -174,7 +169,6 @@ impl<M: RawStateMachine> Runtime<M> {
         peers: RemotePeers,
         member_file: Option<(MemberFileWriter, Bootstrap)>,
         markers: Option<SkipMarkers>,
-        recorder: Option<RecordWriter>,
     ) -> io::Result<Background<M>> {
         let Workers {
             log,
@@ -191,14 +185,7 @@ impl<M: RawStateMachine> Runtime<M> {
             workers::apply(runtime, applier, &snapshots, markers.as_ref())
         })
         .inspect_err(|_| self.end_workers())?;
-        Ok(Background::new(
-            self,
-            peers,
-            files,
-            scrubber,
-            member_file,
-            recorder,
-        ))
+        Ok(Background::new(self, peers, files, scrubber, member_file))
     }
 
     /// Queues an input from one of the replica's own threads.

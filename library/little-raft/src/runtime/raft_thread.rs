@@ -78,12 +78,5 @@ impl<M: RawStateMachine> Runtime<M> {
                 work => self.apply.push(work),
             }
         }
-        if outputs
-            .record
-            .take()
-            .is_some_and(|it| !background.record(it))
-        {
-            engine.lose_record(clock::now());
-        }
     }
 }

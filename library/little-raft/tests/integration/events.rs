@@ -8,11 +8,10 @@ use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::status::{Campaign, Event, RaftEvent, Stage, State};
+use little_raft::status::{Campaign, Event, RaftEvent, Stage};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
-use little_raft_tools::record;
 
 use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
@@ -166,44 +165,6 @@ fn disk_full_and_disk_free_are_reported() {
     full.store(false, Ordering::SeqCst);
     events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
     outcome(waits).expect("proposal should succeed once there is space");
-}
-
-/// The recordings are read while the replicas are running, and after one replica has restarted.
-#[test]
-fn flight_recordings_merge_into_one_timeline() {
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("recorded");
-    let members = members(3);
-    let data_dir = |id: u64| dir.0.join(id.to_string());
-    let start = |id: u64| {
-        let replica = Replica::builder(id).members(members.clone());
-        let replica = replica.data_dir(data_dir(id)).timing(timing());
-        replica
-            .start(Journal::default)
-            .and_then(await_start)
-            .expect("replica should start")
-    };
-    let first_leader_after = |before: u64| {
-        until("the timeline shows another leader", || {
-            let timeline_text = record::timeline(&[1, 2, 3].map(data_dir)).ok()?;
-            assert!(timeline_text.is_sorted_by_key(|timed| timed.time));
-            timeline_text.iter().find_map(|timed| match timed.event {
-                Event::Raft(RaftEvent::Leadership {
-                    term,
-                    state: State::Leader,
-                    ..
-                }) if term > before => Some((timed.replica, term)),
-                _ => None,
-            })
-        })
-    };
-    let mut replicas = [1, 2, 3].map(start);
-    let (leader, term) = first_leader_after(0);
-    let at = leader.0 as usize - 1;
-    outcome(replicas[at].stop()).expect("replica should stop cleanly");
-    replicas[at] = start(leader.0);
-    assert_ne!(first_leader_after(term).0, leader);
-    stop(replicas);
 }
 
 /// The only voter has no successor, so it stops without transferring leadership.

@@ -11,8 +11,6 @@ use little_raft::cluster::Member;
 use crate::api::Api;
 use crate::command::MemberAttributes;
 use crate::command::command::Kind;
-use crate::config::Config;
-use crate::data_dir;
 
 /// The interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -110,17 +108,4 @@ fn warn_no_leader(members: &[Member]) {
          other at {}",
         addresses.join(", ")
     );
-}
-
-/// Saves the member names from the flags to the data directory. Only the `replay` command needs the
-/// names, so a failure such as a full disk does not abort startup.
-pub(super) fn save_names(config: &Config) {
-    let others = config
-        .initial_members
-        .iter()
-        .map(|member| (member.id, &*member.name));
-    let names = others.chain([(config.id, &*config.name)]);
-    if let Err(error) = data_dir::save_names(&config.data_dir, names) {
-        tracing::warn!(%error, "cannot save member names; `replay` may show IDs instead");
-    }
 }

@@ -216,7 +216,6 @@ async fn serve_api(
     stopping: watch::Receiver<bool>,
 ) -> Option<StopReason> {
     let closing = api.node.closing(stopping.clone());
-    announce::save_names(config);
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
     let announcing = announce(
@@ -291,7 +290,6 @@ async fn witness(
     let replica = replica_builder(config, monitoring).start_witness()?;
     replica.started().await?;
     watcher.start(config, &replica)?;
-    announce::save_names(config);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
     let witness = Arc::new(Witness {
@@ -330,9 +328,8 @@ async fn witness_ended<M: RawStateMachine>(
             return Some(reason);
         }
         last_repair = status.repair;
-        match data_dir::claim(&config.data_dir, true) {
-            Ok(()) => announce::save_names(config),
-            Err(error) => tracing::warn!("{error}"),
+        if let Err(error) = data_dir::claim(&config.data_dir, true) {
+            tracing::warn!("{error}");
         }
     }
 }

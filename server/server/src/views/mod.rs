@@ -171,7 +171,7 @@ fn seen(status: &Status) -> Replica {
 }
 
 /// Converts a Raft state to the dashboard's type.
-pub fn state(state: State) -> frame::State {
+fn state(state: State) -> frame::State {
     match state {
         State::Follower => frame::State::Follower,
         State::PreCandidate => frame::State::PreCandidate,
@@ -181,7 +181,7 @@ pub fn state(state: State) -> frame::State {
 }
 
 /// Returns a member's role in the cluster.
-pub fn part(member: &Member) -> MemberRole {
+fn part(member: &Member) -> MemberRole {
     match member.role {
         _ if member.witness => MemberRole::Witness,
         Some(Role::Voter) => MemberRole::Voter,

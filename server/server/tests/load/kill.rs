@@ -1,7 +1,6 @@
 //! Tests that kill and pause replicas under load. No acknowledged write may be lost, and no write
 //! may be applied twice.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use little_raft_api::etcdserverpb::PutRequest;
@@ -9,8 +8,6 @@ use little_raft_api::etcdserverpb::kv_client::KvClient;
 use little_raft_cli::demo::client::Outcome;
 use little_raft_cli::demo::ledger::value_of;
 use little_raft_cli::demo::replicas::COUNT;
-use little_raft_tools::record::playback::Record;
-use little_raft_tools::record::player::{Input, Step};
 use tonic::Code;
 
 use crate::concurrency::block_on;
@@ -150,25 +147,19 @@ fn p10_transfer_to_dead_member_is_tried_once() {
         let dead = (leader + 1) % COUNT;
         let id = three.id(dead).await;
         three.replicas.kill(dead);
-        let rejected = three.clients[leader].move_leader(id).await;
-        let rejected_at = little_raft_node::clock::now().wall;
-        let rejected = rejected.expect_err("transfer to a dead member should fail");
-        assert!(rejected.message().contains("took too long"), "{rejected}");
+        // Each attempt lasts two election timeouts. A busy host can only add to that time, so one
+        // fast rejection proves that there is no second attempt.
+        let two_attempts = Duration::from_secs(4);
+        three
+            .until("a rejection after one attempt", async |three| {
+                let started_at = Instant::now();
+                let rejected = three.clients[leader].move_leader(id).await;
+                let rejected = rejected.expect_err("transfer to a dead member should fail");
+                assert!(rejected.message().contains("took too long"), "{rejected}");
+                (started_at.elapsed() < two_attempts).then_some(())
+            })
+            .await;
         let writer = three.write(LANES);
         three.more(&writer, 20).await;
-        let dir = three.replicas.data_dir(leader).join("raft");
-        let recorded = async |_: &TestCluster| recorded_transfers(&dir, rejected_at);
-        assert_eq!(three.until("the flight recording", recorded).await, 1);
     });
-}
-
-/// Returns the number of requested transfers, once the flight recording extends past `time`.
-fn recorded_transfers(data_dir: &Path, time: u64) -> Option<usize> {
-    let (mut transfers, mut end) = (0, 0);
-    let played = Record::read(data_dir).ok()?.play(&mut |now, step| {
-        transfers += usize::from(matches!(step, Step::Input(Input::TransferLeadership(_))));
-        end = now.wall;
-    });
-    played.expect("recording should be valid");
-    (end > time).then_some(transfers)
 }

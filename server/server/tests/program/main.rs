@@ -26,6 +26,8 @@ mod differential;
 mod directory;
 mod dispatch;
 mod documented;
+#[cfg(target_os = "linux")]
+mod election_log;
 mod etcd_format;
 mod etcd_migration;
 mod expiry;
@@ -58,7 +60,6 @@ mod random_differential;
 mod range_stream;
 mod recover;
 mod rejoining;
-mod replay;
 #[cfg(target_os = "linux")]
 mod reserve;
 mod scrub;

@@ -95,10 +95,6 @@ fn wire_format_document_matches_the_codec() {
     ];
     for path in sources {
         let code = read(path);
-        let code = code
-            .split("// These types appear only in the flight recorder.")
-            .next()
-            .expect("split should yield at least one part");
         let structs = code.split("\ncodec_struct! {\n").skip(1);
         let enums = code.split("\ncodec_enum! {\n").skip(1);
         let layouts: Vec<&str> = structs.chain(enums).collect();

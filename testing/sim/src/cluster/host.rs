@@ -76,8 +76,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             is_witness,
             heals: self.disks.is_some() || !directory_id.is_multiple_of(3),
             waits_for_all: self.disks.is_some() && sizes.chance(500),
-            // Replaying a recording costs as much CPU time as running the core.
-            is_recorded: self.is_recorded || self.disks.is_none() && id.is_multiple_of(3),
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.

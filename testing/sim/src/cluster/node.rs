@@ -162,11 +162,7 @@ impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> Host<N>
             random,
             ..setup.engine
         };
-        let (mut engine, workers) = replica.begin(machine, config, engine, setup.applier, now)?;
-        if setup.is_recorded {
-            engine.record(now);
-        }
-        Ok((engine, workers))
+        replica.begin(machine, config, engine, setup.applier, now)
     }
 
     fn start_workers(

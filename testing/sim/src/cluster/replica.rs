@@ -20,13 +20,12 @@ use little_raft_core::{Entry, Input, Now, Raft};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
-    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, RecordingChunk, Scrubber, SnapshotJob,
-    SnapshotLabel, SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
+    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, Scrubber, SnapshotJob, SnapshotLabel,
+    SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
 };
 use little_raft_node::{
     Job, Node, NodeInput, PoisonEntries, Running, SkipMarkers, SkipStep, WalStorage,
 };
-use little_raft_tools::record::player::Player;
 use little_raft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
@@ -58,8 +57,6 @@ pub(super) struct Setup {
     pub(super) heals: bool,
     /// Whether an initial member without data waits for all others before it bootstraps a cluster.
     pub(super) waits_for_all: bool,
-    /// Whether the flight recorder is enabled.
-    pub(super) is_recorded: bool,
     pub(super) engine: EngineConfig,
     pub(super) applier: ApplierConfig,
     pub(super) segment_bytes: u64,
@@ -128,8 +125,6 @@ pub(super) struct Replica<M: RawStateMachine> {
     reported: Option<u64>,
     /// The background tasks that the replica runs as leader.
     pub(super) on_duty: Option<RunningTasks<M>>,
-    /// Replays the flight recording to verify that it matches the core's behavior.
-    player: Player,
 }
 
 /// A snapshot being sent to a follower.
@@ -168,8 +163,6 @@ pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
     pub(super) jobs: Vec<Job>,
     pub(super) write: Option<Write>,
-    /// The next part of the flight recording.
-    pub(super) record: Option<RecordingChunk>,
     /// The reason for stopping, if the replica stops.
     pub(super) stop: Option<StopReason>,
     /// A coverage point.
@@ -222,7 +215,6 @@ impl<M: RawStateMachine> Replica<M> {
             installs: 0,
             reported: None,
             on_duty: None,
-            player: Player::default(),
         }
     }
 
@@ -336,15 +328,9 @@ impl<M: RawStateMachine> Replica<M> {
         let running = self.node.running_mut().expect("engine should be running");
         let mut outputs = running.step(now, mem::take(&mut self.inbox));
         self.is_woken = false;
-        if let Some(part) = &outputs.record {
-            let bytes = part.bytes.clone();
-            let played = self.player.play(bytes, part.begins_chunk, &mut |_, _| {});
-            assert!(played.is_ok(), "replay diverged from the flight recording");
-        }
         let mut output = StepOutput {
             messages: outputs.messages.drain(..).map(|it| *it).collect(),
             write: outputs.write.as_ref().map(|work| work.write.clone()),
-            record: outputs.record.take(),
             ..StepOutput::default()
         };
         let election = self.raft().config().timing.election.min(election_before);

@@ -7,14 +7,13 @@ use little_raft::error::StopReason;
 use little_raft::raw::RawStateMachine;
 use little_raft::status::State;
 use little_raft_node::{Corruption, Job, NodeInput};
-use little_raft_tools::record::playback::{self, Record};
 
 use super::checks::Step;
 use super::disk_faults::may_be_foreign;
 use super::host::time;
 use super::probe::Probe;
 use super::replica::Part;
-use super::world::{SimEvent, World, address};
+use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
@@ -125,15 +124,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Ok(output) => output,
             Err(reason) => return self.failed(id, &reason),
         };
-        if let Some(part) = output.record.filter(|_| self.is_recorded) {
-            let record = self.records.entry(id);
-            let record = record.or_insert_with(|| Record::new(&address(id)));
-            record.add(playback::Part {
-                begins_chunk: part.begins_chunk,
-                bytes: part.bytes,
-                ahead: self.now.wrapping_sub(now.monotonic) as i64,
-            });
-        }
         if let Some(leader) = output.deserted {
             let text =
                 format!("{id} started a campaign despite recent contact with its leader {leader}");

@@ -30,8 +30,6 @@ pub struct Options {
     pub fault_ms: u64,
     /// Whether to print each event.
     pub trace: bool,
-    /// Whether to keep the flight recordings of all replicas in [`Report::records`].
-    pub record: bool,
     /// Whether the replicas go through a rolling upgrade between two simulated versions. The
     /// simulated versions override the state machine's own version.
     pub upgrade: bool,
@@ -47,7 +45,6 @@ impl Default for Options {
             faults: Faults::all(),
             fault_ms: 12_000,
             trace: false,
-            record: false,
             upgrade: false,
             disks: false,
         }
@@ -181,7 +178,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             unknown: counts.unknown,
             committed: world.ledger.open().last(),
             coverage,
-            records: world.records.into_values().collect(),
             violation: ended.err(),
         }
     }

@@ -10,7 +10,6 @@ use little_raft::raw::RawStateMachine;
 use little_raft_core::{Input, Leases};
 use little_raft_engine::EngineInput;
 use little_raft_engine::identity::cluster_id;
-use little_raft_tools::record::playback::Record;
 
 use super::checks::Checks;
 use super::clients::{Clients, max_sessions};
@@ -154,9 +153,6 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) leaders: BTreeMap<u64, u64>,
     /// The random number generator that selects witnesses, if the run has any.
     pub(super) witnesses: Option<Random>,
-    /// The replicas' flight recordings, if enabled.
-    pub(super) records: BTreeMap<u64, Record>,
-    pub(super) is_recorded: bool,
     /// Whether the run includes a rolling upgrade.
     pub(super) upgrades: bool,
     /// A replica that keeps the old binary until all other replicas are upgraded and all faults
@@ -251,8 +247,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
             witnesses,
-            records: BTreeMap::new(),
-            is_recorded: options.record,
             upgrades: options.upgrade,
             holdout: seed.is_multiple_of(2).then_some(1),
             stored_every,

@@ -9,7 +9,6 @@ use little_raft_core::{
 
 use self::open::PendingChange;
 use crate::error::MembersError;
-use crate::flight_recorder::RecordedRaft;
 use crate::is_due;
 use crate::pending::Responder;
 use crate::requests::completions::Completions;
@@ -56,7 +55,7 @@ impl Changes {
     }
 
     /// Proposes the changes that are due, if a leader is known.
-    pub fn send(&mut self, now: Now, raft: &mut RecordedRaft, numbers: &mut NumberGenerator) {
+    pub fn send(&mut self, now: Now, raft: &mut Raft, numbers: &mut NumberGenerator) {
         for open in &mut self.open {
             if is_due(open.send_at(), now) && raft.leader().is_some() {
                 let number = numbers.take();

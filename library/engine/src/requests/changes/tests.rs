@@ -8,7 +8,7 @@ const SECOND: u64 = 1_000_000_000;
 
 /// A single-replica cluster and its pending changes.
 struct SingleReplica {
-    raft: RecordedRaft,
+    raft: Raft,
     now: Now,
     changes: Changes,
     numbers: NumberGenerator,
@@ -37,7 +37,7 @@ impl SingleReplica {
         let config = Config::new(&identity);
         let raft = Raft::new(config, restored, Now::default()).expect("config should be valid");
         let mut alone = Self {
-            raft: RecordedRaft::new(raft),
+            raft,
             now: Now::default(),
             changes: Changes::default(),
             numbers: NumberGenerator::pair(7).0,
