@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 /// The replicated state.
 #[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Registry {
     services: BTreeMap<String, Service>,
 }

@@ -98,8 +98,6 @@ pub enum EntryKind {
     Wake,
     /// A step in agreeing to skip an earlier poison entry, which no state machine could apply.
     Skip,
-    /// A change of the active state machine version.
-    Version,
 }
 
 /// An entry of the replicated log.

@@ -32,8 +32,6 @@ pub struct EngineConfig {
     /// The interval at which the leader starts a comparison of state digests, if the state machine
     /// provides them.
     pub digest_interval: Duration,
-    /// The version beyond which this replica does not let the cluster version increase.
-    pub max_version: u32,
     /// Whether to measure write latency and round-trip times.
     pub is_observed: bool,
 }
@@ -51,7 +49,6 @@ impl Default for EngineConfig {
             max_held_bytes: 1 << 30,
             snapshot_rate: None,
             digest_interval: Duration::from_secs(20),
-            max_version: u32::MAX,
             is_observed: false,
         }
     }

@@ -18,26 +18,21 @@ pub struct Context {
     /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
     /// 100 ms per second.
     pub time: SystemTime,
-    /// The [version](crate::StateMachine::VERSION) of the state machine that is in effect in the
-    /// cluster at this entry.
-    pub version: u32,
 }
 
 impl Context {
-    /// Creates a context with term 1 and version 0, for unit tests of a state machine.
+    /// Creates a context with term 1, for unit tests of a state machine.
     pub fn new(index: u64, time: SystemTime) -> Self {
         Self {
             index,
             term: 1,
             time,
-            version: 0,
         }
     }
 
-    pub(crate) fn at(position: LogId, time: u64, version: u32) -> Self {
+    pub(crate) fn at(position: LogId, time: u64) -> Self {
         Self {
             term: position.term,
-            version,
             ..Self::new(position.index, from_unix_nanos(time))
         }
     }

@@ -8,7 +8,6 @@ use little_raft_core::{Input, Message, ReplicaId, SnapshotMeta};
 use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;
 use crate::machine::skips::SkipCommand;
-use crate::machine::versions::Versions;
 use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
@@ -34,8 +33,6 @@ pub enum EngineInput<M: RawStateMachine> {
     TransferLeadership(TransferRequest),
     /// A progress report from the applier.
     Applied(Applied),
-    /// The applier has changed the cluster version or the progress of an upgrade.
-    Versions(Versions),
     /// The result of saving a snapshot.
     SnapshotSaved(Result<SnapshotMeta, Arc<str>>),
     /// The result of storing a received snapshot chunk.

@@ -70,7 +70,6 @@ pub use machine::replicated::Replicated;
 pub use machine::retry::{Pause, is_disk_full};
 pub use machine::sessions::{SessionCommand, Sessions, library_state};
 pub use machine::skips::{Agreement, SkipCommand};
-pub use machine::versions::Versions;
 pub use outputs::EngineOutputs;
 pub use requests::changes::ChangeRequest;
 pub use requests::completions::Completions;

@@ -65,10 +65,6 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// The encoding of responses, which sessions and clients require.
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = None;
 
-    /// The highest version of the state machine that this binary supports. See
-    /// [`StateMachine::VERSION`](crate::StateMachine::VERSION).
-    const VERSION: u32 = 0;
-
     /// Applies a committed command. It must be deterministic, and must not panic.
     ///
     /// # Errors
@@ -102,12 +98,6 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// error, a durable state machine must either keep its old state or fail to open at the next
     /// startup.
     fn restore(&mut self, snapshot: &mut dyn io::Read) -> io::Result<()>;
-
-    /// Returns the lowest [version](Self::VERSION) that can apply `command`.
-    fn min_version(command: &Self::Command) -> u32 {
-        let _ = command;
-        0
-    }
 
     /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any.
     fn next_deadline(&self) -> Option<SystemTime> {
@@ -236,12 +226,6 @@ pub trait Kind<M: RawStateMachine> {
     /// Whether the state machine is only a placeholder, because the replica is a witness.
     #[doc(hidden)]
     const IS_WITNESS: bool = false;
-
-    /// Returns [`RawStateMachine::VERSION`]. The simulator overrides it to switch binaries.
-    #[doc(hidden)]
-    fn version(_: &M) -> u32 {
-        M::VERSION
-    }
 
     /// Calls [`DurableStateMachine::commit`].
     ///

@@ -57,21 +57,6 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// The result of a command.
     type Response: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The highest version of the state machine that this binary supports.
-    ///
-    /// Increase it with every change that an older binary would handle differently: a new command
-    /// variant or field, or new behavior. Until the cluster has reached the new version, the new
-    /// binary must behave like the old one. To achieve that, assign new commands a
-    /// [`min_version`](Self::min_version) and make new behavior depend on [`Context::version`]. Use
-    /// `testing::upgrade` to check that the binaries are compatible.
-    ///
-    /// A new cluster starts at the version of its first leader. The cluster version never
-    /// decreases, and increases once all members except witnesses are running a binary that
-    /// supports a higher version. Until the version increases, replicas can be rolled back to the
-    /// older binary. After it has increased, an older binary refuses to start, or stops as soon as
-    /// it reaches the log entry that changes the version.
-    const VERSION: u32 = 0;
-
     /// Whether to verify that each snapshot can be decoded before the log is compacted.
     ///
     /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
@@ -87,15 +72,6 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// A panic stops every replica that reaches the command, so return an error in the response if
     /// a command is invalid. Don't wait for a replica here, because that would deadlock.
     fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Response;
-
-    /// Returns the lowest [version](Self::VERSION) that can apply `command`.
-    ///
-    /// While the cluster version is lower, proposing the command fails with
-    /// [`UpgradeRequired`](crate::error::ProposeError::UpgradeRequired).
-    fn min_version(command: &Self::Command) -> u32 {
-        let _ = command;
-        0
-    }
 
     /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any. The library
     /// checks it after each batch of commands, so timers survive restarts and failovers.
@@ -134,8 +110,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     ///
     /// This method runs at the same log index on every replica, and must follow the same rules as
     /// [`apply`](Self::apply). If an operator skips a call that panics, the timer no longer fires
-    /// for that value of `next_deadline`, until the cluster reaches a higher
-    /// [`VERSION`](Self::VERSION).
+    /// for that value of `next_deadline`.
     fn on_timer(&mut self, context: &Context) {
         let _ = context;
     }
@@ -201,7 +176,6 @@ impl<M: StateMachine> raw::RawStateMachine for M {
 
     const COMMAND_ENCODING: Encoding<Self::Command> = Encoding::MESSAGE_PACK;
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = Some(Encoding::MESSAGE_PACK);
-    const VERSION: u32 = <M as StateMachine>::VERSION;
 
     fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response> {
         Ok(StateMachine::apply(self, command, context))
@@ -225,10 +199,6 @@ impl<M: StateMachine> raw::RawStateMachine for M {
         })?;
         StateMachine::restore(self, state);
         Ok(())
-    }
-
-    fn min_version(command: &Self::Command) -> u32 {
-        <M as StateMachine>::min_version(command)
     }
 
     fn next_deadline(&self) -> Option<SystemTime> {

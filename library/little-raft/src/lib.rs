@@ -48,14 +48,13 @@
 //! | Run a task only on the leader | [`Replica::leadership`] |
 //! | Follow the committed commands | [`Replica::subscribe`] |
 //! | Set a timer | [`StateMachine::next_deadline`] |
-//! | Upgrade without downtime | [`StateMachine::VERSION`], [`StateMachine::min_version`] |
 //! | Retry after an unknown outcome | [`request::Session`] |
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
 //! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
 //! | Keep existing data | [`Builder::import`] |
 //! | Send requests from outside the cluster | [`Client`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
-//! | Test a state machine or an upgrade | [`testing`] |
+//! | Test a state machine | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
 //!

@@ -52,14 +52,6 @@ pub struct Options {
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
     pub digest_interval: Duration,
 
-    /// The highest [cluster version](crate::StateMachine::VERSION) that this replica agrees to.
-    /// Defaults to no limit.
-    ///
-    /// Set it to the current version during an upgrade, so that the replicas can still be rolled
-    /// back after all of them run the new binary. The version increases once every replica has
-    /// restarted with a higher limit.
-    pub max_cluster_version: u32,
-
     /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
     /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
     /// value on all replicas.
@@ -86,7 +78,6 @@ impl Default for Options {
             cache_bytes: 32 << 20,
             segment_bytes: None,
             digest_interval: engine.digest_interval,
-            max_cluster_version: engine.max_version,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
         }
@@ -106,7 +97,6 @@ impl Options {
         raft.max_uncommitted_bytes = self.uncommitted_bytes;
         raft.max_cache_bytes = self.cache_bytes;
         engine.timeout = self.timeout;
-        engine.max_version = self.max_cluster_version;
         engine.max_held_bytes = self.catch_up_bytes;
         engine.snapshot_rate = self.snapshot_rate;
         engine.max_proposal_bytes = self.uncommitted_bytes;

@@ -18,7 +18,7 @@ use little_raft_engine::{
 };
 use little_raft_node::Status;
 
-use crate::command::{EncodedCommand, encode};
+use crate::command::encode;
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
 
@@ -153,7 +153,7 @@ impl<M: RawStateMachine> Replica<M> {
 
     pub(crate) fn submit_encoded(
         &self,
-        command: EncodedCommand,
+        command: Bytes,
         options: ProposeOptions,
         waiter: Waiter<M::Response>,
         stopwatch: Option<Stopwatch>,
@@ -164,9 +164,9 @@ impl<M: RawStateMachine> Replica<M> {
             }
             Some(request_id) => (
                 EntryKind::Session,
-                SessionCommand::RequestId(request_id, command.bytes).to_bytes(),
+                SessionCommand::RequestId(request_id, command).to_bytes(),
             ),
-            None => (EntryKind::Command, command.bytes),
+            None => (EntryKind::Command, command),
         };
         let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
         if bytes > max_bytes {
@@ -174,7 +174,7 @@ impl<M: RawStateMachine> Replica<M> {
         }
         let mut proposal = Submission::new(kind, payload, waiter);
         (proposal.term, proposal.timeout) = (options.term, options.timeout);
-        (proposal.stopwatch, proposal.min_version) = (stopwatch, command.min_version);
+        proposal.stopwatch = stopwatch;
         self.runtime().input(EngineInput::Propose(proposal));
     }
 

@@ -49,7 +49,7 @@ impl SnapshotFiles for StagedFiles {
                 arriving,
                 chunk: Bytes::new(),
             };
-            let (sessions, view) = read_with(stream, |_, state| stager.stage(position, state))?;
+            let (sessions, view) = read_with(stream, |state| stager.stage(position, state))?;
             let sessions = sessions.to_bytes();
             Ok(FullSnapshot { sessions, view })
         };

@@ -4,7 +4,7 @@ use std::io::{self, Cursor, Read};
 
 use little_raft_core::{Entry, EntryKind, LogId, SnapshotMeta};
 use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::{ApplierConfig, Replicated, Sessions, Versions, read_with};
+use little_raft_engine::{ApplierConfig, Replicated, Sessions, read_with};
 
 /// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
 /// and timers behave identically.
@@ -26,7 +26,7 @@ impl<M: RawStateMachine> Replay<M> {
     ) -> io::Result<Self> {
         let stager =
             M::Kind::stager(&machine).filter(|_| M::Kind::last_persisted(&machine).is_some());
-        let (sessions, ()) = read_with(snapshot, |_, state| match stager {
+        let (sessions, ()) = read_with(snapshot, |state| match stager {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
         })?;
@@ -41,7 +41,7 @@ impl<M: RawStateMachine> Replay<M> {
     ///
     /// Returns any error from the state machine.
     pub fn into_restored(self) -> io::Result<Self> {
-        let sessions = restored_sessions(self.time(), Some(self.cluster_version()));
+        let sessions = restored_sessions(self.time());
         let position = self.restored_position();
         Self::at(self.state.machine, position, sessions)
     }
@@ -59,7 +59,6 @@ impl<M: RawStateMachine> Replay<M> {
         };
         let max_sessions = ApplierConfig::default().max_sessions;
         let state = Replicated::new(machine, at, sessions, max_sessions);
-        state.check_version().map_err(io::Error::other)?;
         let mut replay = Self { state };
         replay.commit()?;
         Ok(replay)
@@ -69,7 +68,7 @@ impl<M: RawStateMachine> Replay<M> {
     ///
     /// # Errors
     ///
-    /// Fails if the entry is out of order, is corrupt, or needs a newer version. The state machine
+    /// Fails if the entry is out of order, is corrupt, or cannot be decoded. The state machine
     /// must not be used afterwards.
     pub fn apply(&mut self, entry: &Entry) -> io::Result<()> {
         let (at, next) = (self.position(), entry.position);
@@ -109,11 +108,6 @@ impl<M: RawStateMachine> Replay<M> {
         self.state.time()
     }
 
-    /// Returns the cluster version in effect after the last applied entry.
-    pub fn cluster_version(&self) -> u32 {
-        self.state.versions().cluster()
-    }
-
     /// Returns the state machine.
     pub fn machine(&self) -> &M {
         &self.state.machine
@@ -121,10 +115,9 @@ impl<M: RawStateMachine> Replay<M> {
 }
 
 /// Returns the library state of a restored cluster. The sessions belong to clients of the old
-/// cluster, so only the time and the cluster version are kept.
-pub(crate) fn restored_sessions(time: u64, version: Option<u32>) -> Sessions {
+/// cluster, so only the time is kept.
+pub(crate) fn restored_sessions(time: u64) -> Sessions {
     let mut sessions = Sessions::default();
     sessions.advance_time(time);
-    sessions.versions = version.map_or_else(Versions::default, Versions::starting_at);
     sessions
 }

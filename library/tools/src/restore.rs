@@ -36,7 +36,6 @@ pub struct Restoration {
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
-    version: Option<u32>,
     /// The time of the restored state, in nanoseconds since the Unix epoch.
     time: u64,
     /// The position after which the log begins.
@@ -61,7 +60,6 @@ impl Restoration {
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
-            version: None,
             time: 0,
             begin: BEGIN,
         }
@@ -91,20 +89,10 @@ impl Restoration {
         self
     }
 
-    /// Sets the cluster version at which the backup was taken. Use the same value on all members.
-    ///
-    /// By default, the cluster starts at the version of its first leader, or at 0 if there is a
-    /// [first command](Self::first_command). [`Replay::restore_cluster`] keeps the cluster version
-    /// of the replayed state.
-    pub fn cluster_version(mut self, version: u32) -> Self {
-        self.version = Some(version);
-        self
-    }
-
-    /// Continues the log, the time and the cluster version of a replayed state.
+    /// Continues the log and the time of a replayed state.
     pub fn after<M: RawStateMachine>(mut self, replay: &Replay<M>) -> Self {
         (self.begin, self.time) = (replay.restored_position(), replay.time());
-        self.cluster_version(replay.cluster_version())
+        self
     }
 
     /// Returns the id of the replica that is being restored.
@@ -132,7 +120,7 @@ impl Restoration {
     }
 
     fn sessions(&self) -> Sessions {
-        restored_sessions(self.time, self.version)
+        restored_sessions(self.time)
     }
 
     fn base(&self) -> SnapshotMeta {

@@ -178,7 +178,6 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
         EntryKind::Digest,
         EntryKind::Wake,
         EntryKind::Skip,
-        EntryKind::Version,
     ])?)
 }
 

@@ -43,12 +43,9 @@ pub(crate) struct Arguments {
     /// Duration of the fault phase, in simulated milliseconds
     #[arg(long, default_value_t = 12_000)]
     fault_ms: u64,
-    /// Perform a rolling upgrade between two versions during the faults
-    #[arg(long)]
-    upgrade: bool,
     /// Corrupt, wipe, unmount and swap the disks of any number of members, instead of the usual
     /// faults
-    #[arg(long, conflicts_with = "upgrade")]
+    #[arg(long)]
     disks: bool,
     /// Fail if any coverage point was never reached
     #[arg(long)]
@@ -81,7 +78,6 @@ impl Arguments {
             faults: faults.unwrap_or_else(|text| wrong(text).exit()),
             fault_ms: self.fault_ms,
             trace: self.trace,
-            upgrade: self.upgrade,
             disks: self.disks,
         }
     }
@@ -97,9 +93,6 @@ impl Arguments {
             let _ = write!(command, " --replicas {low}..{high}");
         }
         let _ = write!(command, " --faults {faults} --fault-ms {fault_ms}");
-        if options.upgrade {
-            command.push_str(" --upgrade");
-        }
         if options.disks {
             command.push_str(" --disks");
         }

@@ -143,11 +143,7 @@ pub fn applied(entry: &Entry) -> Option<String> {
         EntryKind::Command | EntryKind::Session => {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
-        EntryKind::Noop
-        | EntryKind::Digest
-        | EntryKind::Wake
-        | EntryKind::Skip
-        | EntryKind::Version => None,
+        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake | EntryKind::Skip => None,
         EntryKind::Membership => entry
             .membership()
             .map(|membership| format!("apply {index} {}", members(&membership))),

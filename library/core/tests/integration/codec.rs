@@ -87,7 +87,7 @@ impl Any {
             EntryKind::Membership,
             EntryKind::Session,
             EntryKind::Digest,
-            EntryKind::Version,
+            EntryKind::Wake,
         ];
         kinds[self.below(kinds.len() as u64) as usize]
     }

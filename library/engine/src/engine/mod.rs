@@ -7,7 +7,6 @@ mod setup;
 mod snapshots;
 mod stall;
 mod users;
-mod versions;
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -20,7 +19,6 @@ use little_raft_core::{
 
 use self::leader_timers::LeaderTimers;
 use self::stall::Stall;
-use self::versions::VersionReporter;
 use crate::addresses::{AddressBook, AddressChanges};
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
@@ -82,7 +80,6 @@ pub struct Engine<M: RawStateMachine> {
     backlog: Backlog,
     stall: Stall,
     has_digests: bool,
-    versions: VersionReporter,
 
     addresses: AddressBook,
     address_changes: AddressChanges,
@@ -107,7 +104,6 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::ChangeMembers(change) => self.change_members(now, *change),
             EngineInput::TransferLeadership(request) => self.transfer_leadership(now, request),
             EngineInput::Applied(applied) => self.applied(now, applied),
-            EngineInput::Versions(versions) => self.versions_changed(versions),
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
@@ -139,7 +135,6 @@ impl<M: RawStateMachine> Engine<M> {
             self.queries.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
-        self.report_version_if_due(now);
         if is_due(self.address_changes.deadline(&self.raft), now) {
             self.record_address_changes(now);
         }
@@ -156,7 +151,6 @@ impl<M: RawStateMachine> Engine<M> {
             self.changes.send_at(&self.raft),
             self.queries.repeat_at(),
             self.leader_timers_due(),
-            self.next_version_report().map(|(_, at)| at),
             self.addresses.deadline(),
             self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
@@ -169,12 +163,10 @@ impl<M: RawStateMachine> Engine<M> {
         let now = self.clock.tick(now);
         self.handle_leader_change(now);
         self.report_stall(now);
-        self.propose_initial_version(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
-        self.request_version_barrier(now);
         self.pass_on_outputs(now);
         self.update_addresses(now);
         self.changes
@@ -299,7 +291,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.backlog.applied(now, entries, remaining, is_idle);
         self.applied = applied;
         self.restart_stall_timer(now);
-        self.proposals.gate.applied(applied.index);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         self.compaction.skipped = applied.skipped;

@@ -51,7 +51,6 @@ impl<M: RawStateMachine> Engine<M> {
             backlog: Backlog::new(raft.last().index),
             stall: Stall::default(),
             has_digests: false,
-            versions: VersionReporter::default(),
             addresses: AddressBook::new(raft.config().id),
             address_changes: AddressChanges::default(),
             peer_warnings: BTreeMap::new(),

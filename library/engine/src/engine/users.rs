@@ -40,7 +40,6 @@ impl<M: RawStateMachine> Engine<M> {
         if let Some(submitted_at) = submission.submitted_at {
             self.events.stages.accepted(now.monotonic, submitted_at);
         }
-        self.propose_initial_version(now);
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);
@@ -88,14 +87,12 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     pub(super) fn read_answered(&mut self, ticket: u64, index: Result<u64, Rejection>) {
-        match (self.reads.answered(ticket), index) {
-            (Some(task), Ok(index)) => self.reads.await_index(index, task),
-            (Some(task), Err(_)) => self.reject_read(task),
-            (None, Ok(index)) => self
-                .proposals
-                .gate
-                .confirmed(ticket, index, self.applied.index),
-            (None, Err(_)) => {}
+        let Some(task) = self.reads.answered(ticket) else {
+            return;
+        };
+        match index {
+            Ok(index) => self.reads.await_index(index, task),
+            Err(_) => self.reject_read(task),
         }
     }
 

@@ -473,23 +473,11 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The cluster version is higher than this binary supports. The replica stopped before applying
-    /// any entry at that version, and will resume when it is restarted with a newer binary.
-    #[error(
-        "this binary supports version {binary_version} of the state machine, but the cluster is at \
-         version {cluster_version}; upgrade this replica"
-    )]
-    BinaryTooOld {
-        /// The [version](crate::StateMachine::VERSION) that this binary supports.
-        binary_version: u32,
-        /// The version that is in effect.
-        cluster_version: u32,
-    },
     /// The replica's state has diverged from that of the majority.
     #[error(
         "the state diverged from the majority at index {index}; possible causes: members restored \
          from different points in time, a non-deterministic state machine, an incomplete \
-         snapshot, different state machine versions, or faulty memory; this replica may hold \
+         snapshot, binaries that apply a command differently, or faulty memory; this replica may hold \
          entries that no other replica has, so save its data directory first, then remove the \
          replica and add a new one"
     )]

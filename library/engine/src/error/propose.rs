@@ -45,18 +45,6 @@ pub enum ProposeError {
     /// proposed.
     #[error("the command could not be encoded and decoded: {0}; nothing was proposed")]
     InvalidCommand(std::sync::Arc<str>),
-    /// The command's [`min_version`](crate::StateMachine::min_version) is not in effect yet.
-    /// Nothing was proposed. `Status::upgrade_blockers` lists the members to upgrade or start.
-    #[error(
-        "the command needs version {min_version}, but the cluster is at version \
-         {cluster_version}; nothing was proposed; upgrade all members first"
-    )]
-    UpgradeRequired {
-        /// The version that the command needs.
-        min_version: u32,
-        /// The version that is in effect.
-        cluster_version: u32,
-    },
     /// The command does not fit into a message.
     #[error("the command is too large ({bytes} bytes, limit: {max_bytes}); nothing was proposed")]
     TooLarge {

@@ -115,18 +115,6 @@ pub enum StartError {
         /// A description of the inconsistency.
         problem: &'static str,
     },
-    /// The replica's data, or the cluster that it joins, is at a version that this binary does not
-    /// support.
-    #[error(
-        "this binary supports version {binary_version} of the state machine, but the cluster is at \
-         version {cluster_version}; upgrade this replica"
-    )]
-    BinaryTooOld {
-        /// The [version](crate::StateMachine::VERSION) that this binary supports.
-        binary_version: u32,
-        /// The version that is in effect.
-        cluster_version: u32,
-    },
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
     Machine(Arc<io::Error>),

@@ -19,7 +19,6 @@ use crate::inputs::EngineInput;
 use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
-use crate::machine::versions::Versions;
 use crate::pending::Responder;
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{ProposalResult, Waiter};
@@ -80,8 +79,6 @@ pub struct Applier<M: RawStateMachine> {
     /// Reads that wait for a snapshot to be installed. This is `Some` if the next entries to apply
     /// have been compacted and the snapshot that replaces them has not been installed yet.
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
-    /// The versions that the engine last received.
-    reported_versions: Versions,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
 }
@@ -228,7 +225,6 @@ impl<M: RawStateMachine> Applier<M> {
             newest,
             installed: 0,
             due_bytes: 0,
-            reported_versions: state.versions().clone(),
             received,
             shared_applied: Arc::new(state.position().index.into()),
             state,
@@ -342,10 +338,6 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Export(export) => export(Ok(self)),
         }
-        if done.applied.is_some() && self.reported_versions != *self.versions() {
-            self.reported_versions = self.versions().clone();
-            done.input = Some(EngineInput::Versions(self.versions().clone()));
-        }
         Ok(done)
     }
 
@@ -387,11 +379,6 @@ impl<M: RawStateMachine> Applier<M> {
     /// of a majority. The index is zero if there has been no match.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
-    }
-
-    /// Returns the cluster version and the progress of an upgrade.
-    pub fn versions(&self) -> &Versions {
-        self.state.versions()
     }
 
     /// Returns the position of the last applied entry.

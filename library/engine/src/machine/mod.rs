@@ -7,4 +7,3 @@ pub(crate) mod replicated;
 pub(crate) mod retry;
 pub(crate) mod sessions;
 pub(crate) mod skips;
-pub(crate) mod versions;

@@ -17,7 +17,6 @@ use crate::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::machine::retry::{Retry, is_disk_full, is_not_corruption, is_transient};
 use crate::machine::sessions::{SessionCommand, Sessions, library_state};
 use crate::machine::skips::SkipCommand;
-use crate::machine::versions::Versions;
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::RequestId;
@@ -97,28 +96,6 @@ impl<M: RawStateMachine> Replicated<M> {
     /// Returns the time of the last command, in nanoseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.sessions.time()
-    }
-
-    /// Returns the cluster version and the progress of an upgrade.
-    pub fn versions(&self) -> &Versions {
-        &self.sessions.versions
-    }
-
-    /// Checks that this binary supports the cluster version.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the binary is too old, in which case the state must not be used.
-    pub fn check_version(&self) -> Result<(), StopReason> {
-        let cluster_version = self.versions().cluster();
-        let binary_version = M::Kind::version(&self.machine);
-        if cluster_version > binary_version {
-            return Err(StopReason::BinaryTooOld {
-                binary_version,
-                cluster_version,
-            });
-        }
-        Ok(())
     }
 
     /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
@@ -247,7 +224,6 @@ impl<M: RawStateMachine> Replicated<M> {
         };
         let restored = self.retry.run(new.index, is_disk_full, restore);
         self.sessions = restored.map_err(machine_failed)??;
-        self.check_version()?;
         (self.at, self.stored_index) = (base.clone(), 0);
         self.digests.forget();
         self.commit()
@@ -258,7 +234,7 @@ impl<M: RawStateMachine> Replicated<M> {
     ///
     /// # Errors
     ///
-    /// Fails if the entry does not match its checksum, or needs a different version.
+    /// Fails if the entry does not match its checksum, or cannot be decoded.
     ///
     /// # Panics
     ///
@@ -288,9 +264,6 @@ impl<M: RawStateMachine> Replicated<M> {
             self.commit()?;
         }
         self.has_uncommitted = true;
-        let decoded = self.sessions.versions.apply(entry);
-        decoded.ok_or_else(|| unreadable("membership or version", new))?;
-        self.check_version()?;
         self.at.advance_to(new);
         if entry.kind != EntryKind::Digest {
             self.digests.state_changed();
@@ -304,7 +277,7 @@ impl<M: RawStateMachine> Replicated<M> {
             return Ok(Some(Err(ProposeError::Skipped)));
         }
         Ok(match entry.kind {
-            EntryKind::Noop | EntryKind::Version => None,
+            EntryKind::Noop => None,
             EntryKind::Membership => {
                 let membership = entry.membership();
                 self.at.membership = membership.ok_or_else(|| unreadable("membership", new))?;
@@ -335,7 +308,7 @@ impl<M: RawStateMachine> Replicated<M> {
         self.applying = Some(EntryId::of(entry));
         // An earlier wake entry may already have fired this timer.
         if entry.position.index > self.stored_index && self.timer().is_some_and(|at| at <= time) {
-            let context = Context::at(entry.position, time, self.versions().cluster());
+            let context = Context::at(entry.position, time);
             self.machine.on_timer(&context);
         }
         self.applying = None;
@@ -351,10 +324,11 @@ impl<M: RawStateMachine> Replicated<M> {
         if entry.position.index <= self.stored_index {
             return Ok(None);
         }
-        let context = Context::at(entry.position, time, self.versions().cluster());
+        let context = Context::at(entry.position, time);
         let attempt = || {
             self.applying = Some(EntryId::of(entry));
-            let command = (M::COMMAND_ENCODING.decode)(payload).map_err(undecodable);
+            let command = (M::COMMAND_ENCODING.decode)(payload);
+            let command = command.map_err(|error| undecodable(context.index, error));
             let response = command.and_then(|command| self.machine.apply(command, &context));
             self.applying = None;
             response
@@ -480,11 +454,11 @@ fn session_key(entry: &LogEntry) -> Option<RequestId> {
 }
 
 /// Returns the error for a command that cannot be decoded. The proposing replica was able to decode
-/// the command, so this replica must be running a different binary, which may be older or newer.
-fn undecodable(error: io::Error) -> io::Error {
+/// the command, so this replica must be running a different binary.
+fn undecodable(index: u64, error: io::Error) -> io::Error {
     let message = format!(
-        "cannot decode the command: {error}; run a binary that is compatible with the one that \
-         proposed it"
+        "cannot decode the command in entry {index}: {error}; upgrade this replica to a binary \
+         that supports the command"
     );
     io::Error::new(io::ErrorKind::Unsupported, message)
 }

@@ -10,7 +10,6 @@ use bytes::{Bytes, BytesMut};
 use little_raft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struct};
 
 use crate::error::ProposeError;
-use crate::machine::versions::Versions;
 use crate::raw::LibraryState;
 use crate::session::RequestId;
 
@@ -51,8 +50,6 @@ pub struct Sessions {
     /// The skipped entries, in log order. The list is short, because only an operator can skip an
     /// entry.
     skipped: Vec<Skipped>,
-    /// The cluster version.
-    pub versions: Versions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,8 +57,8 @@ struct Skipped {
     index: u64,
     /// The session key of the entry's command, if it has one.
     request_id: Option<RequestId>,
-    /// The time of the timer that the entry would have fired, if any, and the cluster version then.
-    timer: Option<(u64, u32)>,
+    /// The time of the timer that the entry would have fired, if any.
+    timer: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,7 +108,6 @@ impl Sessions {
 
     /// Records that the entry at `index` is skipped. Retries of its command are rejected.
     pub fn skip(&mut self, index: u64, request_id: Option<RequestId>, timer: Option<u64>) {
-        let timer = timer.map(|at| (at, self.versions.cluster()));
         self.skipped.push(Skipped {
             index,
             request_id,
@@ -119,12 +115,9 @@ impl Sessions {
         });
     }
 
-    /// Returns whether the timer for this time was skipped. A later cluster version retries it,
-    /// because that version may have fixed the bug.
+    /// Returns whether the timer for this time was skipped.
     pub fn has_skipped_timer(&self, at: u64) -> bool {
-        self.skipped
-            .iter()
-            .any(|skipped| skipped.timer == Some((at, self.versions.cluster())))
+        self.skipped.iter().any(|skipped| skipped.timer == Some(at))
     }
 
     /// Returns whether the entry at `index` was skipped.
@@ -270,7 +263,6 @@ impl Codec for Sessions {
         self.by_id.encode(out);
         self.time.encode(out);
         self.skipped.encode(out);
-        self.versions.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
@@ -278,7 +270,6 @@ impl Codec for Sessions {
         Ok(Self {
             time: Codec::decode(input)?,
             skipped: Codec::decode(input)?,
-            versions: Codec::decode(input)?,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
             count: by_id.values().map(|known| known.answered.len()).sum(),
             bytes: by_id.values().map(SessionState::bytes).sum(),

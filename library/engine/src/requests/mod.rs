@@ -9,4 +9,3 @@ pub(crate) mod outcome;
 pub(crate) mod proposals;
 pub(crate) mod reads;
 pub(crate) mod submission;
-pub(crate) mod version_gate;

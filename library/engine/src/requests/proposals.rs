@@ -28,7 +28,6 @@ use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
 use crate::requests::submission::Submission;
-use crate::requests::version_gate::VersionGate;
 use crate::stopwatch::Stopwatch;
 use crate::{RETRY, after, is_due};
 
@@ -53,9 +52,6 @@ pub struct Proposals<R> {
     /// grows with each appended attempt, like TCP's congestion window. Without it, a transport that
     /// reorders messages would make this replica resend all commands in every round trip.
     window: usize,
-    /// Holds back the first unsent command, and therefore all later commands, while its required
-    /// version is being checked.
-    pub(crate) gate: VersionGate,
 }
 
 struct Attempt<R> {
@@ -80,13 +76,12 @@ impl<R: Send + 'static> Proposals<R> {
             retry_at: 0,
             noop_at: 0,
             window: usize::MAX,
-            gate: VersionGate::default(),
         }
     }
 
     /// Queues a command, or rejects it if the queue is full. An empty queue accepts a command of
     /// any size.
-    pub fn add(&mut self, mut submission: Submission<R>, ended: &mut Completions) {
+    pub fn add(&mut self, submission: Submission<R>, ended: &mut Completions) {
         let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.max_bytes;
         self.bytes += submission.bytes();
         if is_full {
@@ -96,7 +91,6 @@ impl<R: Send + 'static> Proposals<R> {
             .waiter
             .wait()
             .set_timeout_error(ProposeError::NoLeader);
-        self.gate.arrive(&mut submission);
         self.unsent.push_back(submission);
     }
 
@@ -109,9 +103,8 @@ impl<R: Send + 'static> Proposals<R> {
                 self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
                 return;
             };
-            let fenced = raft.membership().is_fenced.then_some(ProposeError::Fenced);
-            if let Some(error) = fenced.or(self.gate.rejection(&submission)) {
-                self.fail(submission, error, ended);
+            if raft.membership().is_fenced {
+                self.fail(submission, ProposeError::Fenced, ended);
                 continue;
             }
             if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
@@ -168,19 +161,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     fn has_sendable(&self) -> bool {
         let oldest_in_window = self.sent.iter().nth_back(self.window - 1);
-        oldest_in_window.is_none_or(|attempt| attempt.index.is_some())
-            && self
-                .unsent
-                .front()
-                .is_some_and(|submission| !self.gate.holds(submission))
-    }
-
-    /// Returns whether the next command is waiting for a version barrier that has not been
-    /// requested yet.
-    pub fn needs_version_barrier(&self) -> bool {
-        self.unsent
-            .front()
-            .is_some_and(|submission| self.gate.needs_barrier(submission))
+        oldest_in_window.is_none_or(|attempt| attempt.index.is_some()) && !self.unsent.is_empty()
     }
 
     /// Passes a proposal to the Raft core as the successor of the last attempt, and returns its

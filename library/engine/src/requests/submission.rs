@@ -21,10 +21,6 @@ pub struct Submission<R> {
     pub checksum: u32,
     /// If set, only the leader of this term may append the command.
     pub term: Option<u64>,
-    /// The lowest cluster version at which the command may be appended.
-    pub min_version: u32,
-    /// The last version barrier that was requested before the command was submitted.
-    pub(super) previous_barrier: u64,
     /// The timeout, if it differs from the default.
     pub timeout: Option<Duration>,
     /// The monotonic time of submission, if known.
@@ -48,8 +44,6 @@ impl<R> Submission<R> {
             checksum: crc32c::crc32c(&payload),
             payload,
             term: None,
-            min_version: 0,
-            previous_barrier: 0,
             timeout: None,
             submitted_at: None,
             stopwatch: None,

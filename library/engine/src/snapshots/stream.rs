@@ -7,7 +7,7 @@ use little_raft_core::Codec;
 
 use crate::callback::read_only;
 use crate::machine::sessions::Sessions;
-use crate::raw::{Kind, RawStateMachine, Snapshot};
+use crate::raw::{RawStateMachine, Snapshot};
 
 /// The magic number at the start of a stream, which includes the format version.
 const MAGIC: [u8; 4] = *b"LRS5";
@@ -44,9 +44,6 @@ impl<V: Snapshot> Snapshot for FullSnapshot<V> {
 
 /// Restores the state machine from a [`FullSnapshot`] stream, and returns the sessions.
 ///
-/// If the cluster version in the sessions is too high, the state machine is left unchanged, and the
-/// caller must not continue.
-///
 /// # Errors
 ///
 /// Fails if the stream is corrupt, unreadable or of another version, or if the state machine fails.
@@ -55,12 +52,7 @@ pub fn restore<M: RawStateMachine>(
     machine: &mut M,
     stream: impl Read + Send + 'static,
 ) -> io::Result<Sessions> {
-    let (sessions, ()) = read_with(stream, |sessions, state| {
-        if sessions.versions.cluster() > M::Kind::version(machine) {
-            return Ok(());
-        }
-        machine.restore(state)
-    })?;
+    let (sessions, ()) = read_with(stream, |state| machine.restore(state))?;
     Ok(sessions)
 }
 
@@ -70,11 +62,11 @@ pub fn restore<M: RawStateMachine>(
 /// If the stream fails, its error is returned unchanged.
 pub fn read_with<T>(
     stream: impl Read + Send + 'static,
-    read: impl FnOnce(&Sessions, &mut dyn Read) -> io::Result<T>,
+    read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
 ) -> io::Result<(Sessions, T)> {
     let mut stream = TrailerReader::new(Box::new(stream));
     let parsed = read_sessions(&mut stream).and_then(|sessions| {
-        let state = read(&sessions, &mut stream)?;
+        let state = read(&mut stream)?;
         stream.verify()?;
         Ok((sessions, state))
     });
@@ -354,7 +346,7 @@ mod tests {
     #[test]
     fn read_error_is_not_reported_as_corruption() {
         for stream in failing_streams(io::ErrorKind::TimedOut) {
-            let parsed = read_with(stream, |_, state| {
+            let parsed = read_with(stream, |state| {
                 io::copy(state, &mut io::sink()).map_err(|_| invalid("corrupted"))
             });
             let error = parsed.expect_err("read should fail");

@@ -5,4 +5,3 @@ pub(crate) mod missing_state;
 pub(crate) mod reconcile;
 pub(crate) mod start;
 pub(crate) mod validate;
-mod version;

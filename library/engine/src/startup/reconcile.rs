@@ -8,7 +8,6 @@ use crate::error::{StartError, StorageError};
 use crate::machine::sessions::{Sessions, library_state};
 use crate::raw::{Kind, RawStateMachine};
 use crate::snapshots::stream;
-use crate::startup::version;
 use crate::storage::{Opened, SnapshotFiles};
 
 /// The position from which a replica continues.
@@ -49,7 +48,6 @@ pub fn recover<M: RawStateMachine>(
         });
     }
     let own = persisted_meta(machine, &restored.base)?;
-    version::check(own.1.versions.cluster(), M::Kind::version(machine))?;
     let (at, sessions) = if snapshot_needed(machine, &own.0, opened) {
         restore_newest(machine, opened, files)?.unwrap_or(own)
     } else {
@@ -245,7 +243,6 @@ fn restore_newest<M: RawStateMachine>(
         }
         restored => restored.map_err(|error| StartError::Machine(error.into()))?,
     };
-    version::check(sessions.versions.cluster(), M::Kind::version(machine))?;
     M::Kind::commit(machine, base.position, &library_state(base, &sessions))
         .map_err(|error| StartError::Machine(error.into()))?;
     Ok(Some((base.clone(), sessions)))

@@ -17,7 +17,7 @@ use crate::scrubber::Scrubber;
 use crate::snapshots::files::FileWorker;
 use crate::startup::import::import;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
-use crate::startup::{validate, version};
+use crate::startup::validate;
 use crate::storage::{Opened, SnapshotFiles, Storage};
 
 /// A starting replica whose storage is open and whose state machine has been restored.
@@ -91,9 +91,6 @@ impl StartingReplica {
         if let Some(reset) = recovery.reset.take() {
             storage.append(&[reset])?;
         }
-        if !M::Kind::IS_WITNESS {
-            version::check_log(&recovery, &*storage.reader(), M::Kind::version(machine))?;
-        }
         Ok(Self {
             storage,
             snapshots,
@@ -133,8 +130,6 @@ impl StartingReplica {
         if !matches!(read_only("digest", || machine.digest()), Ok(None)) {
             engine.compare_digests();
         }
-        engine.support_version(M::Kind::version(&machine));
-        engine.versions_changed(sessions.versions.clone());
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
         let state = Replicated::new(machine, at, sessions, applier.max_sessions);
         let scrubber = Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable());

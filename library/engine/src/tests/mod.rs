@@ -43,7 +43,6 @@ mod snapshots;
 mod stall;
 mod stores;
 mod timers;
-mod versions;
 
 pub(crate) struct Nothing;
 

@@ -231,7 +231,6 @@ impl<M: RawStateMachine + Clone> Node<M> {
         let (answer, pending) = Responder::new();
         let mut submission = Submission::new(kind, payload, Waiter::Response(answer));
         (submission.term, submission.timeout) = (options.term, options.timeout);
-        submission.min_version = M::min_version(&command);
         self.inbox.push(EngineInput::Propose(submission));
         pending
     }

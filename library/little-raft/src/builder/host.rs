@@ -96,7 +96,6 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
                 id: bootstrap.settings.id,
                 address: bootstrap.settings.address,
                 witness: M::Kind::IS_WITNESS,
-                version: M::VERSION,
             }),
         };
         join(

@@ -61,7 +61,7 @@ impl<M: RawStateMachine> Builder<M> {
             log_dir: self.chosen_data_dir(),
             state,
             addresses: self.plan_bootstrap().addresses,
-            version: options.release.clone().unwrap_or(M::VERSION.to_string()),
+            version: options.release.clone().unwrap_or_default(),
             options,
             waits_for_all: self.bootstrap.wait_for_all,
             ..Repairer::new(dir)

@@ -11,7 +11,6 @@ use little_raft_engine::session::{RequestId, Session};
 use super::request::{Failure, Request};
 use super::router::Router;
 use super::session::ClientSession;
-use crate::command::EncodedCommand;
 use crate::transport::Requester;
 
 /// The backoff between two attempts.
@@ -38,11 +37,7 @@ impl BlockingClient {
     }
 
     /// Proposes an encoded command in the client's session, and returns the encoded response.
-    pub(super) fn propose(
-        &self,
-        command: EncodedCommand,
-        end: Instant,
-    ) -> Result<Bytes, ClientError> {
+    pub(super) fn propose(&self, command: Bytes, end: Instant) -> Result<Bytes, ClientError> {
         loop {
             let request_id = self.next_key(end)?;
             let command = command.clone();
@@ -134,9 +129,7 @@ impl From<Failure> for ClientError {
             Failure::Transient(text) => Self::Unavailable(text),
             Failure::Unknown(text) => Self::Unknown(text),
             done @ Failure::NoReply(_) => Self::Unknown(done.to_string()),
-            other @ (Failure::SessionExpired | Failure::TooOld(_)) => {
-                Self::Rejected(other.to_string())
-            }
+            other @ Failure::SessionExpired => Self::Rejected(other.to_string()),
         }
     }
 }

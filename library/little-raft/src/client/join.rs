@@ -42,13 +42,6 @@ pub(crate) fn join(
         for address in addresses {
             match attempt(requester, address, joiner, addresses.len() > 1) {
                 Ok(Ok(cluster_id)) => return Ok(cluster_id),
-                Ok(Err(Failure::TooOld(cluster_version))) => {
-                    let binary_version = joiner.map_or(0, |joiner| joiner.version);
-                    return Err(StartError::BinaryTooOld {
-                        binary_version,
-                        cluster_version,
-                    });
-                }
                 Ok(Err(failure)) => {
                     let (at, reason) = (address.clone(), failure.to_string());
                     let error = StartError::NotAccepted { at, reason };

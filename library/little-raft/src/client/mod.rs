@@ -137,17 +137,12 @@ impl<M: RawStateMachine> Client<M> {
             Ok(command) => command,
             Err(error) => return failed(ClientError::InvalidCommand(error.to_string().into())),
         };
-        self.run(
-            command.bytes.len(),
-            self.timeout,
-            move |client, deadline| {
-                decode(&client.propose(command, deadline)?).map_err(|error| {
-                    let text =
-                        format!("the command was applied, but its response is invalid: {error}");
-                    ClientError::Unknown(text)
-                })
-            },
-        )
+        self.run(command.len(), self.timeout, move |client, deadline| {
+            decode(&client.propose(command, deadline)?).map_err(|error| {
+                let text = format!("the command was applied, but its response is invalid: {error}");
+                ClientError::Unknown(text)
+            })
+        })
     }
 
     /// Reads the state through any replica. The read is linearizable.

@@ -11,8 +11,6 @@ use little_raft_engine::session::RequestId;
 use little_raft_node::Demotion;
 use thiserror::Error;
 
-use crate::command::EncodedCommand;
-
 /// A request to a replica. The response is either a [`Failure`] or the result described for each
 /// variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +22,7 @@ pub(crate) enum Request {
     /// Proposes a command, which is deduplicated by its session key.
     Propose {
         request_id: RequestId,
-        command: EncodedCommand,
+        command: Bytes,
     },
     /// Sends a query to the leader's state machine.
     Query(Bytes),
@@ -70,8 +68,6 @@ pub(crate) struct JoinRequest {
     pub(crate) id: ReplicaId,
     pub(crate) address: String,
     pub(crate) witness: bool,
-    /// The highest version that the joining replica's state machine supports.
-    pub(crate) version: u32,
     /// The hash of its token, or `None` if it adopts the cluster's.
     pub(crate) token_hash: Option<u64>,
 }
@@ -114,7 +110,7 @@ impl RemoteStatus {
 }
 
 codec_struct! {
-    JoinRequest { cluster, id, address, witness, version, token_hash }
+    JoinRequest { cluster, id, address, witness, token_hash }
     RemoteStatus { cluster, id, leader, term, committed, applied, members, timing, problem, token_hash }
 }
 
@@ -136,9 +132,6 @@ pub(crate) enum Failure {
     /// The request was not executed, because the session has expired.
     #[error("the session has expired")]
     SessionExpired,
-    /// The joining replica was not added, because it does not support this cluster version.
-    #[error("this binary is too old to join: the cluster is at version {0}")]
-    TooOld(u32),
     /// The membership was not changed, because a learner has not caught up.
     #[error("{0}")]
     Lagging(String),
@@ -159,7 +152,7 @@ codec_enum! {
         Read(query) = 12, Close(session) = 13,
     }
     Failure as "failure" {
-        Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4, TooOld(version) = 5,
-        Lagging(text) = 6,
+        Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2, SessionExpired = 3, NoReply(text) = 4,
+        Lagging(text) = 5,
     }
 }

@@ -195,9 +195,6 @@ fn report<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     done: ApplyOutcome<M>,
 ) {
-    if let Some(EngineInput::Versions(versions)) = &done.input {
-        runtime.status.set_versions(versions);
-    }
     let inputs = [done.input, done.applied.map(EngineInput::Applied)];
     inputs.into_iter().flatten().for_each(|it| runtime.push(it));
     match done.job {

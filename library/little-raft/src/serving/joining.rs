@@ -22,12 +22,6 @@ pub(super) fn add<M: RawStateMachine>(
         let text = format!("replica belongs to cluster {cluster_id:016x}, not to {wanted:016x}");
         return Some(Err(Failure::Rejected(text)));
     }
-    // If this replica is a witness or is lagging, its cluster version may be outdated, so this
-    // check may pass for a new replica that is too old. The new replica is then added to the
-    // cluster, but stops when it reaches the version change in the log.
-    if !joiner.witness && joiner.version < status.cluster_version {
-        return Some(Err(Failure::TooOld(status.cluster_version)));
-    }
     let member = Member {
         witness: joiner.witness,
         ..Member::voter(joiner.id, joiner.address)

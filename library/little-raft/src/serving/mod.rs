@@ -67,17 +67,15 @@ fn serve<M: RawStateMachine>(
         }
         Request::Propose {
             request_id,
-            mut command,
+            command,
         } => {
-            let decode = || (M::COMMAND_ENCODING.decode)(&command.bytes);
-            let min_version = || decode().map(|decoded| M::min_version(&decoded));
-            let Ok(Ok(min_version)) = read_only("decode", min_version) else {
+            let decode = || (M::COMMAND_ENCODING.decode)(&command);
+            let Ok(Ok(_)) = read_only("decode", decode) else {
                 let text = "the replica cannot decode the command; check the binaries' versions";
                 return Some(Err(Failure::Rejected(text.into())));
             };
             let options = ProposeOptions::new().request_id(request_id).timeout(time);
             let replica = replica()?;
-            command.min_version = command.min_version.max(min_version);
             let (answer, proposed) = Responder::new();
             replica.submit_encoded(command, options, Waiter::Response(answer), None);
             let max_bytes = replica.max_command_bytes();
@@ -296,7 +294,6 @@ impl From<ProposeError> for Failure {
             ProposeError::TooLarge { .. }
             | ProposeError::SequenceReused { .. }
             | ProposeError::InvalidCommand(_)
-            | ProposeError::UpgradeRequired { .. }
             | ProposeError::Skipped
             | ProposeError::NoSessions => Self::Rejected(text),
             _ => Self::Transient(text),

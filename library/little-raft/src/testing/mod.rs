@@ -1,4 +1,4 @@
-//! Conformance checks for a [`StateMachine`](crate::StateMachine) and its upgrades, a
+//! Conformance checks for a [`StateMachine`](crate::StateMachine), a
 //! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::Cluster). Each check returns the
 //! first requirement that is violated.
 //!
@@ -15,7 +15,6 @@ mod replicas;
 mod requests;
 mod state_machine;
 mod storage;
-mod upgrade;
 
 use thiserror::Error;
 
@@ -23,7 +22,6 @@ pub use crate::partition::Partition;
 pub use cluster::cluster;
 pub use state_machine::{durable_state_machine, state_machine};
 pub use storage::storage;
-pub use upgrade::upgrade;
 
 /// A requirement that an implementation violates.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

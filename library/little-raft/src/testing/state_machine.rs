@@ -61,7 +61,7 @@ where
 {
     let (mut one, mut other) = (factory(), factory());
     for (number, command) in commands.into_iter().enumerate() {
-        let step = Step::new::<M>(number, &command, M::VERSION)?;
+        let step = Step::new::<M>(number, &command)?;
         let mut snapshot = snapshot(&one, SNAPSHOT)?;
         let response = step.apply(&mut one, COMMANDS)?;
         // Write the snapshot only after the state has changed, as a real replica would.
@@ -110,7 +110,7 @@ where
     state_machine(|| create().0, commands.clone())?;
     let ((mut machine, dir), (mut other, _)) = (create(), create());
     for (number, command) in commands.enumerate() {
-        let step = Step::new::<M>(number, &command, M::VERSION)?;
+        let step = Step::new::<M>(number, &command)?;
         step.apply(&mut machine, COMMANDS)?;
         step.apply(&mut other, COMMANDS)?;
         machine
@@ -136,24 +136,18 @@ where
 }
 
 /// An encoded command and the context in which it is applied.
-#[derive(Clone)]
-pub(super) struct Step {
+struct Step {
     number: usize,
-    pub(super) command: Bytes,
+    command: Bytes,
     context: Context,
 }
 
 impl Step {
     /// Encodes a command, given its zero-based position in the sequence. The timestamps of
     /// consecutive commands are one second apart.
-    pub(super) fn new<M: RawStateMachine>(
-        number: usize,
-        command: &M::Command,
-        version: u32,
-    ) -> Result<Self, Violation> {
+    fn new<M: RawStateMachine>(number: usize, command: &M::Command) -> Result<Self, Violation> {
         let index = number as u64 + 1;
-        let mut context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
-        context.version = version;
+        let context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
         let command = (M::COMMAND_ENCODING.encode)(command)
             .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
         Ok(Self {
@@ -164,7 +158,7 @@ impl Step {
     }
 
     /// Applies the command, and then fires the timer if it is due.
-    pub(super) fn apply<M: RawStateMachine>(
+    fn apply<M: RawStateMachine>(
         &self,
         machine: &mut M,
         requirement: &'static str,
@@ -199,21 +193,14 @@ impl Step {
             .map_err(|error| self.failed(requirement, error))
     }
 
-    /// Advances to the next index and to `time`, and returns the context for firing a timer.
-    pub(super) fn advance_to(&mut self, time: std::time::SystemTime) -> &Context {
-        self.context.index += 1;
-        self.context.time = self.context.time.max(time);
-        &self.context
-    }
-
-    pub(super) fn failed(&self, requirement: &'static str, error: io::Error) -> Violation {
+    fn failed(&self, requirement: &'static str, error: io::Error) -> Violation {
         violation(
             requirement,
             format!("command {} failed: {error}", self.number),
         )
     }
 
-    pub(super) fn compare<T: PartialEq + Debug>(
+    fn compare<T: PartialEq + Debug>(
         &self,
         requirement: &'static str,
         what: &str,
@@ -246,7 +233,7 @@ impl Step {
     }
 }
 
-pub(super) fn snapshot<M: RawStateMachine>(
+fn snapshot<M: RawStateMachine>(
     machine: &M,
     requirement: &'static str,
 ) -> Result<M::Snapshot, Violation> {
@@ -254,7 +241,7 @@ pub(super) fn snapshot<M: RawStateMachine>(
     snapshot.map_err(|error| violation(requirement, format!("taking a snapshot failed: {error}")))
 }
 
-pub(super) fn restore<M: RawStateMachine>(
+fn restore<M: RawStateMachine>(
     mut machine: M,
     snapshot: &mut impl Snapshot,
     requirement: &'static str,

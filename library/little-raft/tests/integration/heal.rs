@@ -8,7 +8,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use little_raft::cluster::{MemberChange, Role};
 use little_raft::config::RepairOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
-use little_raft::raw::RawStateMachine;
 use little_raft::status::Event;
 use little_raft::testing::remote_peers;
 use little_raft::{Builder, Replica};
@@ -348,7 +347,7 @@ fn diverged_state_is_discarded_only_for_same_version() {
         matches!(rejected, Err(RepairError::VersionMismatch(_))),
         "{rejected:?}"
     );
-    repairer.version = Journal::VERSION.to_string();
+    repairer.version = String::new();
     repair(&repairer, &differs).expect("repair should succeed");
     cluster.start(3);
     cluster.await_healthy(3);

@@ -49,5 +49,5 @@ mod snapshots;
 mod stores;
 mod subscriptions;
 mod threads;
-mod versions;
+mod upgrade;
 mod witness;

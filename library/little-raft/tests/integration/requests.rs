@@ -217,52 +217,6 @@ fn definite_rejection_ends_a_join() {
 }
 
 #[test]
-fn outdated_replica_is_rejected_before_it_is_added() {
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Upgraded;
-
-    impl StateMachine for Upgraded {
-        type Command = ();
-        type Response = ();
-
-        const VERSION: u32 = 2;
-
-        fn apply(&mut self, (): (), _: &Context) {}
-    }
-
-    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
-    let first = builder(1, &hub)
-        .members([(1, "one")])
-        .start(Upgraded::default);
-    let first = first.expect("replica should start");
-    outcome(first.status_when(|status| status.cluster_version == 2))
-        .expect("replica should be running");
-    let outdated = builder(2, &hub).join(["one"]).address("two");
-    let error = outdated
-        .start(Counter::default)
-        .and_then(await_start)
-        .expect_err("outdated replica should be rejected");
-    assert!(
-        matches!(
-            error,
-            StartError::BinaryTooOld {
-                binary_version: 0,
-                cluster_version: 2
-            }
-        ),
-        "{error}"
-    );
-    assert_eq!(first.status().members.len(), 1);
-    let witness = builder(2, &hub).join(["one"]).address("two");
-    await_vote(
-        &witness
-            .start_witness()
-            .and_then(await_start)
-            .expect("witness should need no version"),
-    );
-}
-
-#[test]
 fn waiting_replica_does_not_request_to_be_added() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let first = first(&hub);
@@ -423,54 +377,6 @@ fn conformance_check_covers_requests() {
         Err(ErrorKind::ConnectionRefused.into())
     });
     assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
-}
-
-/// The command must be rejected, because a replica that runs the old version would silently drop
-/// the new field when decoding it.
-#[test]
-fn client_command_that_needs_a_newer_version_is_rejected() {
-    #[derive(Serialize, Deserialize)]
-    struct Add {
-        amount: u64,
-    }
-    #[derive(Serialize, Deserialize)]
-    struct NewAdd {
-        amount: u64,
-        dry_run: bool,
-    }
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Old(u64);
-    impl StateMachine for Old {
-        type Command = Add;
-        type Response = ();
-        fn apply(&mut self, add: Add, _: &Context) {
-            self.0 += add.amount;
-        }
-    }
-    #[derive(Clone, Serialize, Deserialize)]
-    struct New;
-    impl StateMachine for New {
-        type Command = NewAdd;
-        type Response = ();
-        const VERSION: u32 = 1;
-        fn min_version(add: &NewAdd) -> u32 {
-            add.dry_run.into()
-        }
-        fn apply(&mut self, _: NewAdd, _: &Context) {}
-    }
-
-    let hub = MemoryCluster::new();
-    let replica = builder(1, &hub).members([(1, "one")]).start(Old::default);
-    let replica = replica.expect("replica should start");
-    let client = Client::<New>::with_cluster(["one"], hub.link(9));
-    let add = |amount, dry_run| outcome(client.propose(NewAdd { amount, dry_run }));
-    let rejected = add(100, true);
-    assert!(
-        matches!(rejected, Err(ClientError::Rejected(_))),
-        "{rejected:?}"
-    );
-    assert_eq!(add(1, false), Ok(()));
-    assert_eq!(outcome(replica.read(|state| state.0)), Ok(1));
 }
 
 /// A retried command is recognized by its checksum. Decoding and re-encoding a hash map can change

@@ -8,7 +8,7 @@
 //! 2. A pure function of the replies decides whether it bootstraps a cluster, joins one, rejoins
 //!    the one that it was a member of, or refuses to start (`decision/`).
 //! 3. To join, it sends a request to any member ([`Host::join`](crate::Host::join)). That member
-//!    checks the token and the version, and proposes to add a learner. The reply is the cluster id.
+//!    checks the token, and proposes to add a learner. The reply is the cluster id.
 //! 4. It creates a log with that cluster id and a random *directory id*.
 //!
 //! The Raft core does the rest. When the new member first replies, the leader *binds* it, by

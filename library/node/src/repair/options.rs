@@ -20,7 +20,7 @@ pub struct RepairOptions {
     /// disables scanning.
     pub scrub_interval: Duration,
     /// The release of the binary. A diverged state is discarded only if a majority runs the same
-    /// release. By default, the `VERSION` of the state machine is compared instead.
+    /// release.
     pub release: Option<String>,
 }
 

@@ -15,7 +15,7 @@ use little_raft_engine::error::{Rejected, StopReason};
 use little_raft_engine::event::{Event, Observer, Repair};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Applier, Engine, Unavailable, Versions};
+use little_raft_engine::{Applier, Engine, Unavailable};
 
 use self::connections::Connections;
 use self::latency::LatencyTracker;
@@ -103,7 +103,6 @@ impl SharedStatus {
                 ..Status::new(config.id, config.timing)
             };
             inner.status.set_membership(raft.membership());
-            inner.status.set_versions(applier.versions());
             inner.applier = ApplierProgress {
                 applied: applier.shared_applied(),
                 last_matching_digest: applier.last_matching_digest(),
@@ -129,11 +128,6 @@ impl SharedStatus {
 
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
         self.set(|status| &mut status.repair, repair);
-    }
-
-    /// Publishes the cluster version and the progress of an upgrade.
-    pub fn set_versions(&self, versions: &Versions) {
-        self.change(|inner| inner.is_running() && inner.status.set_versions(versions));
     }
 
     /// Publishes why applying is paused, if it is.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use little_raft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
-use little_raft_engine::Versions;
 use little_raft_engine::error::{Rejected, StopReason};
 use little_raft_engine::event::Repair;
 use serde::{Serialize, Serializer};
@@ -61,12 +60,6 @@ pub struct Status {
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
-    /// The version of the state machine that is in effect at the
-    /// applied index. A witness applies nothing, so it always reports 0.
-    pub cluster_version: u32,
-    /// The members that prevent the cluster version from increasing, because they run an older
-    /// binary or are down. The list is empty unless some member has reported a higher version.
-    pub upgrade_blockers: Vec<ReplicaId>,
     /// The configured timeouts of this replica.
     pub timing: Timing,
     /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
@@ -185,8 +178,6 @@ impl Status {
             members: Arc::default(),
             members_version: 0,
             is_fenced: false,
-            cluster_version: 0,
-            upgrade_blockers: Vec::new(),
             timing,
             cluster_timing: None,
             followers: Vec::new(),
@@ -207,14 +198,6 @@ impl Status {
         self.members = membership.members.clone().into();
         self.cluster_timing = membership.timing;
         self.is_fenced = membership.is_fenced;
-    }
-
-    /// Returns whether the status has changed.
-    pub(super) fn set_versions(&mut self, versions: &Versions) -> bool {
-        let (version, blockers) = (versions.cluster(), versions.blockers());
-        let has_changed = (self.cluster_version, &self.upgrade_blockers) != (version, &blockers);
-        (self.cluster_version, self.upgrade_blockers) = (version, blockers);
-        has_changed
     }
 
     /// Returns the latest membership, with the committed instance id.

@@ -40,7 +40,6 @@ const LIBRARY_ONLY: &[&str] = &[
     "has no address",
     "this build has no",
     "a durable state machine needs a directory",
-    "this binary supports version",
 ];
 
 /// Reads a source file and joins string literals that are continued with a backslash.

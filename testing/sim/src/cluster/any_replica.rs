@@ -159,14 +159,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         }
     }
 
-    /// Returns the applied cluster version, unless the replica is a witness.
-    pub(super) fn cluster_version(&self) -> Option<u32> {
-        match self {
-            Self::Full(replica) => Some(replica.cluster_version()),
-            Self::Witness(_) => None,
-        }
-    }
-
     /// Returns the user's state machine, unless the replica is a witness.
     pub(super) fn machine(&self) -> Option<&M> {
         match self {
@@ -257,7 +249,6 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         }
         EngineInput::Query(query, answer) => EngineInput::Query(query, answer),
         EngineInput::Applied(applied) => EngineInput::Applied(applied),
-        EngineInput::Versions(versions) => EngineInput::Versions(versions),
         EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
         EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),

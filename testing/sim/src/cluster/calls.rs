@@ -27,8 +27,6 @@ pub(super) struct Call {
     installs: u64,
     /// The replica's term.
     pub(super) term: u64,
-    /// The highest cluster version at which any replica had applied a command.
-    version: u32,
     /// The only term in which the command may be applied.
     only_in: Option<u64>,
     /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
@@ -66,7 +64,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             timeout: host.setup.engine.timeout,
             installs: running.installs(),
             term: running.raft().term(),
-            version: self.ledger.open().upgrade.version,
             only_in: None,
             is_lagging: (host.is_slow || host.was_slow_in == Some(host.start)) && has_backlog(),
         })
@@ -92,7 +89,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::TermMismatch { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }
-                ProposeError::UpgradeRequired { min_version, .. } => then.version < min_version,
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy => self.environment.has_little_room() || then.is_lagging,
                 ProposeError::Repairing => {

@@ -16,7 +16,6 @@ use super::history::History;
 use super::ledger::SharedLedger;
 use super::probe::{Probe, padded, tagged};
 use super::reads::{Read, look};
-use super::upgrade;
 use crate::random::Random;
 use crate::report::Violation;
 
@@ -77,8 +76,6 @@ pub(super) struct Clients<M: RawStateMachine> {
     session: Option<Session>,
     /// The cluster's session limit.
     pub(super) max_sessions: usize,
-    /// Whether some commands need the new version of a rolling upgrade.
-    upgrades: bool,
     /// Commands with an unknown outcome, to be retried.
     again: Vec<(u64, RequestId, Bytes)>,
     pub(super) counts: Counts,
@@ -104,9 +101,8 @@ pub(super) struct Counts {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Clients<M> {
-    pub(super) fn new(ledger: SharedLedger, max_sessions: usize, upgrades: bool) -> Self {
+    pub(super) fn new(ledger: SharedLedger, max_sessions: usize) -> Self {
         Self {
-            upgrades,
             open: Vec::new(),
             ledger,
             history: History::default(),
@@ -133,7 +129,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> EngineInput<Probe<M>> {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
-        let (mut event, operation) = match random.below(10) {
+        let (event, operation) = match random.below(10) {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.query_leader(),
             0..=1 => self.read_by_token(random),
@@ -145,14 +141,6 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 self.command(random, call, term, workload)
             }
         };
-        if let (EngineInput::Propose(proposal), Operation::Command { tag, .. }) =
-            (&mut event, &operation)
-            && self.upgrades
-            && random.chance(250)
-        {
-            proposal.min_version = upgrade::NEW;
-            self.ledger.open().upgrade.new_commands.insert(*tag);
-        }
         self.open.push(operation);
         event
     }
@@ -396,9 +384,6 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     }
 
     fn failed(&mut self, tags: &[u64], error: ProposeError) {
-        if let ProposeError::UpgradeRequired { .. } = error {
-            self.reached.push(upgrade::REJECTED);
-        }
         if let ProposeError::TermMismatch { .. } = error {
             self.reached.push("conditional command rejected");
         }

@@ -118,7 +118,6 @@ mod tests {
     fn non_monotonic_read_is_detected() {
         let mut ledger = Ledger::default();
         let applied = Applied {
-            version: 0,
             term: 1,
             tag: 1,
             command: Bytes::new(),

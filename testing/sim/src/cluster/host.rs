@@ -18,7 +18,6 @@ use super::node::AnyNode;
 use super::repair::Repair;
 use super::replica::{Part, Setup};
 use super::stall::Stall;
-use super::upgrade::Binary;
 use super::world::{SNAPSHOT_ENTRIES, World};
 use crate::clock::{Clock, MILLI};
 use crate::random::Random;
@@ -29,7 +28,6 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The log that must be on its disk.
     pub(super) durable: Durable,
     pub(super) setup: Setup,
-    pub(super) binary: Binary,
     pub(super) running: Option<AnyReplica<M>>,
     /// The repair in progress, during which the replica is not running.
     pub(super) repair: Option<Repair>,
@@ -107,7 +105,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             disk: SimDisk::default(),
             durable: self.checks.add_replica(id, directory_id, is_witness),
             setup,
-            binary: Binary::default(),
             running: None,
             repair: None,
             member_file: None,

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use little_raft::raw::{Bytes, LogId};
 
-use super::upgrade::Observed;
 use crate::report::Violation;
 
 /// The maximum number of characters of a command shown in a violation.
@@ -34,7 +33,6 @@ impl fmt::Display for Incarnation {
 #[derive(Debug)]
 pub(super) struct Applied {
     pub(super) term: u64,
-    pub(super) version: u32,
     pub(super) tag: u64,
     pub(super) command: Bytes,
     pub(super) response: String,
@@ -51,7 +49,6 @@ pub(super) struct Ledger {
     /// result.
     applied: BTreeMap<LogIndex, (u64, Applied)>,
     places: BTreeMap<u64, LogIndex>,
-    pub(super) upgrade: Observed,
     pub(super) violation: Option<Violation>,
     /// Whether violations are ignored, because a scenario has deliberately destroyed durable data.
     pub(super) is_closed: bool,
@@ -154,12 +151,6 @@ impl Applied {
         let cause = "the state machine is not deterministic, or its snapshot is incomplete";
         if self.tag != new.tag {
             return Some(format!("two replicas applied {ours} and {theirs}"));
-        }
-        if self.version != new.version {
-            let (first, second) = (self.version, new.version);
-            return Some(format!(
-                "two replicas applied {ours} at versions {first} and {second}"
-            ));
         }
         if self.response != new.response {
             let (first, second) = (&self.response, &new.response);

@@ -63,7 +63,6 @@ mod stored;
 mod torn_change;
 mod transfers;
 mod two_directories;
-mod upgrade;
 mod voter_change;
 mod world;
 

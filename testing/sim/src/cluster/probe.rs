@@ -32,8 +32,6 @@ pub(super) struct Poison;
 pub(super) struct Probe<M> {
     machine: M,
     disk: SimDisk,
-    /// The highest version that the simulated binary supports.
-    version: u32,
     incarnation: Incarnation,
     ledger: SharedLedger,
     is_restored: bool,
@@ -46,14 +44,12 @@ impl<M: RawStateMachine> Probe<M> {
     pub(super) fn new(
         machine: M,
         disk: SimDisk,
-        version: u32,
         incarnation: Incarnation,
         ledger: SharedLedger,
     ) -> Self {
         Self {
             machine,
             disk,
-            version,
             incarnation,
             ledger,
             is_restored: false,
@@ -114,15 +110,11 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             let digest = self.machine.digest();
             self.ledger.open().compare(self.incarnation, place, digest);
         }
-        self.ledger
-            .open()
-            .check_version(self.incarnation, self.version, tag, context);
         let response = self
             .machine
             .apply((M::COMMAND_ENCODING.decode)(&command)?, context)?;
         let applied = Applied {
             term,
-            version: context.version,
             tag,
             command,
             response: format!("{response:?}"),
@@ -168,10 +160,6 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
-    fn version(probe: &Self) -> u32 {
-        probe.version
-    }
-
     fn commit(probe: &mut Self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let Some(kept) = &mut probe.kept else {
             return M::Kind::commit(&mut probe.machine, upto, library);

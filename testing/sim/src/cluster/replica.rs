@@ -242,10 +242,6 @@ impl<M: RawStateMachine> Replica<M> {
         self.applier.applied().index
     }
 
-    pub(super) fn cluster_version(&self) -> u32 {
-        self.applier.versions().cluster()
-    }
-
     pub(super) fn machine(&self) -> &M {
         self.applier.machine()
     }

@@ -221,7 +221,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
-    /// by a disk failure, corruption or an outdated binary.
+    /// by a disk failure or corruption.
     fn failed(&mut self, id: u64, reason: &StopReason) {
         match reason {
             _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
@@ -236,7 +236,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn handle_error(&mut self, id: u64, error: &str, found: Option<Corruption>) {
         match self.hosts[&id].disk.has_failed_operation() {
             true => self.stop_after_disk_failure(id, error),
-            false if self.is_too_old(error) => self.lock_out(id),
             false if self.is_corrupted(id) => self.found_corruption(id, error, found),
             false => self.violate(
                 "no unexpected stops",

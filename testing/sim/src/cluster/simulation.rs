@@ -30,9 +30,6 @@ pub struct Options {
     pub fault_ms: u64,
     /// Whether to print each event.
     pub trace: bool,
-    /// Whether the replicas go through a rolling upgrade between two simulated versions. The
-    /// simulated versions override the state machine's own version.
-    pub upgrade: bool,
     /// Whether to corrupt, wipe, unmount and swap the disks of any number of members, instead of
     /// injecting the usual faults. Of [`faults`](Self::faults), only `power-cut` applies.
     pub disks: bool,
@@ -45,7 +42,6 @@ impl Default for Options {
             faults: Faults::all(),
             fault_ms: 12_000,
             trace: false,
-            upgrade: false,
             disks: false,
         }
     }
@@ -126,15 +122,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     pub fn run_all(&mut self, mut seeds: RangeInclusive<u64>) -> Result<Passed, Failed> {
         let mut passed = Passed::default();
         if let Some((seed, options)) = repeat::wanted() {
-            let Options { upgrade, disks, .. } = self.options;
-            (self.options, seeds) = (
-                Options {
-                    upgrade,
-                    disks,
-                    ..options
-                },
-                seed..=seed,
-            );
+            let disks = self.options.disks;
+            (self.options, seeds) = (Options { disks, ..options }, seed..=seed);
         }
         for seed in seeds {
             let report = self.run(seed);

@@ -36,7 +36,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         host.start += 1;
         host.node = None;
-        self.install_binary(id);
         self.host(id).node = Some(self.new_node(id, &self.hosts[&id].disk));
         self.open(id);
     }
@@ -103,8 +102,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             is_other_format || lacks_plan || (is_corrupt && !self.hosts[&id].setup.heals);
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
-        } else if self.is_too_old(&text) {
-            self.lock_out(id);
         } else if needs_operator && self.is_corrupted(id) {
             self.found_corruption(id, &text, None);
         } else if self.disks.is_none() || !self.check_refusal(id, error) {
@@ -132,14 +129,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let machine = (self.make)(disk)?;
         let is_in_memory = M::Kind::last_persisted(&machine).is_none();
         let start = self.hosts[&id].start;
-        let (incarnation, version) = (Incarnation { id, start }, self.binary_version(id));
-        let machine = Probe::new(
-            machine,
-            disk.clone(),
-            version,
-            incarnation,
-            self.ledger.clone(),
-        );
+        let incarnation = Incarnation { id, start };
+        let machine = Probe::new(machine, disk.clone(), incarnation, self.ledger.clone());
         let setup = &self.hosts[&id].setup;
         match setup.stored_every {
             every if is_in_memory && every > 0 => machine.kept(every, setup.stages),

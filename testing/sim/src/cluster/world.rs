@@ -97,8 +97,6 @@ pub(super) enum SimEvent {
     EndOfPause(u64),
     /// Each leader runs its background tasks.
     RunLeaderTasks,
-    /// The next replica of a rolling upgrade restarts.
-    Upgrade,
     /// The clone of a replica runs its timers.
     RunClone,
     /// The cluster is partitioned during this leader's membership change.
@@ -153,11 +151,6 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) leaders: BTreeMap<u64, u64>,
     /// The random number generator that selects witnesses, if the run has any.
     pub(super) witnesses: Option<Random>,
-    /// Whether the run includes a rolling upgrade.
-    pub(super) upgrades: bool,
-    /// A replica that keeps the old binary until all other replicas are upgraded and all faults
-    /// have ended.
-    pub(super) holdout: Option<u64>,
     /// How often durable state machines persist their state. See [`Setup`].
     pub(super) stored_every: u64,
     pub(super) timing: Timing,
@@ -229,7 +222,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             environment,
             cut: BTreeSet::new(),
             links: None,
-            clients: Clients::new(ledger.clone(), max_sessions, options.upgrade),
+            clients: Clients::new(ledger.clone(), max_sessions),
             ledger,
             checks: Checks::new(options.disks),
             changes: Vec::new(),
@@ -247,8 +240,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
             witnesses,
-            upgrades: options.upgrade,
-            holdout: seed.is_multiple_of(2).then_some(1),
             stored_every,
             timing,
             drift,
@@ -286,7 +277,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.start_all();
         self.at(50 * MILLI, SimEvent::Fault);
         self.run_leader_tasks();
-        self.continue_upgrade();
         while self.now < fault_nanos {
             self.step()?;
         }
@@ -299,7 +289,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.wait_for_short_timeouts()?;
         self.settle()?;
-        self.finish_upgrade()?;
         self.serve_all()?;
         self.check_clock_jumps()?;
         self.settle()?;
@@ -404,7 +393,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Operate => self.operate(),
             SimEvent::EndOfPause(id) => self.end_of_pause(id),
             SimEvent::RunLeaderTasks => self.run_leader_tasks(),
-            SimEvent::Upgrade => self.continue_upgrade(),
             SimEvent::RunClone => self.run_clone(),
             SimEvent::TearChange(leader) => self.tear_change(leader),
             SimEvent::EndOfTear { leader, committed } => self.end_of_tear(leader, committed),
