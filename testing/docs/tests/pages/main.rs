@@ -1,10 +1,10 @@
-//! Checks the documentation against the source code: links, code samples, the size of the core, and
-//! cited tests, functions and error messages.
+//! Checks the documentation against the source code: links, code samples, the size of the library,
+//! and cited tests, functions and error messages.
 
 mod cited_tests;
 mod code;
-mod core_size;
 mod links;
 mod operations;
 mod paper;
 mod repository;
+mod size;
