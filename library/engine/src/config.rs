@@ -32,8 +32,6 @@ pub struct EngineConfig {
     /// The interval at which the leader starts a comparison of state digests, if the state machine
     /// provides them.
     pub digest_interval: Duration,
-    /// Whether to measure write latency and round-trip times.
-    pub is_observed: bool,
 }
 
 impl Default for EngineConfig {
@@ -49,7 +47,6 @@ impl Default for EngineConfig {
             max_held_bytes: 1 << 30,
             snapshot_rate: None,
             digest_interval: Duration::from_secs(20),
-            is_observed: false,
         }
     }
 }

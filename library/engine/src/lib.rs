@@ -25,7 +25,6 @@ pub mod proposal;
 pub mod raw;
 pub mod read;
 pub mod session;
-pub mod stopwatch;
 pub mod storage;
 
 mod addresses;

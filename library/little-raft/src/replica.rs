@@ -12,7 +12,6 @@ use little_raft_engine::proposal::{Committed, ProposeOptions};
 use little_raft_engine::raw::{InMemory, RawStateMachine};
 use little_raft_engine::read::ClosureRead;
 use little_raft_engine::session::Session;
-use little_raft_engine::stopwatch::Stopwatch;
 use little_raft_engine::{
     ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, Waiter,
 };
@@ -86,7 +85,7 @@ impl<M: RawStateMachine> Replica<M> {
         options: ProposeOptions,
     ) -> Pending<M::Response, ProposeError> {
         let (answer, pending) = Responder::new();
-        self.submit(command, options, Waiter::Response(answer), None);
+        self.submit(command, options, Waiter::Response(answer));
         pending
     }
 
@@ -116,37 +115,13 @@ impl<M: RawStateMachine> Replica<M> {
         options: ProposeOptions,
     ) -> Pending<Committed<M::Response>, ProposeError> {
         let (answer, pending) = Responder::new();
-        self.submit(&command, options, Waiter::Committed(answer), None);
+        self.submit(&command, options, Waiter::Committed(answer));
         pending
     }
 
-    /// Proposes a command like [`propose`](Self::propose), and measures how long it spends in each
-    /// stage, for example to create tracing spans.
-    pub fn propose_timed(
-        &self,
-        command: M::Command,
-    ) -> (Pending<M::Response, ProposeError>, Stopwatch) {
-        let stopwatch = Stopwatch::start(little_raft_node::clock::monotonic());
-        let (answer, pending) = Responder::new();
-        let waiter = Waiter::Response(answer);
-        self.submit(
-            &command,
-            ProposeOptions::new(),
-            waiter,
-            Some(stopwatch.clone()),
-        );
-        (pending, stopwatch)
-    }
-
-    fn submit(
-        &self,
-        command: &M::Command,
-        options: ProposeOptions,
-        waiter: Waiter<M::Response>,
-        stopwatch: Option<Stopwatch>,
-    ) {
+    fn submit(&self, command: &M::Command, options: ProposeOptions, waiter: Waiter<M::Response>) {
         match encode::<M>(command) {
-            Ok(encoded) => self.submit_encoded(encoded, options, waiter, stopwatch),
+            Ok(encoded) => self.submit_encoded(encoded, options, waiter),
             Err(error) => waiter.fail(ProposeError::InvalidCommand(error.to_string().into())),
         }
     }
@@ -156,7 +131,6 @@ impl<M: RawStateMachine> Replica<M> {
         command: Bytes,
         options: ProposeOptions,
         waiter: Waiter<M::Response>,
-        stopwatch: Option<Stopwatch>,
     ) {
         let (kind, payload) = match options.request_id {
             Some(_) if M::RESPONSE_ENCODING.is_none() => {
@@ -174,7 +148,6 @@ impl<M: RawStateMachine> Replica<M> {
         }
         let mut proposal = Submission::new(kind, payload, waiter);
         (proposal.term, proposal.timeout) = (options.term, options.timeout);
-        proposal.stopwatch = stopwatch;
         self.runtime().input(EngineInput::Propose(proposal));
     }
 

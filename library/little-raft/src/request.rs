@@ -2,7 +2,6 @@
 
 pub use little_raft_engine::proposal::{Committed, ProposeOptions};
 pub use little_raft_engine::session::{RequestId, Session};
-pub use little_raft_engine::stopwatch::Stopwatch;
 
 pub use crate::leadership::Leadership;
 pub use crate::replica::StaleRead;

@@ -173,8 +173,6 @@ pub struct ReplicaMetrics {
     pub writes: f64,
     /// The number of log syncs.
     pub flushes: f64,
-    /// The median latency of each stage of a write: queued, flushed, committed and applied.
-    pub stages: [f64; 4],
     /// The median write latency.
     pub median: f64,
     /// The p99 write latency.

@@ -8,17 +8,14 @@ import { useWords } from './words.js';
 const SHOWN = 5 * 60 * 1000;
 
 /** Each line has its own dash pattern, so that it can be identified without color. */
-const dashes = [[], [6, 4], [2, 3], [9, 3, 2, 3]];
+const dashes = [[], [6, 4]];
 const time = (value, words) => short(value, words.units);
 const plain = value => (value < 10 ? value.toFixed(2) : number(value));
-
-const stages = ['queued', 'flushed', 'committed', 'applied'];
 
 const plots = [
   { title: 'writes', lines: { writes: figures => figures.writes }, show: value => number(value) },
   { title: 'times', lines: { median: figures => figures.median, p99: figures => figures.p99 }, show: time },
   { title: 'flushes', lines: { flushes: figures => (figures.writes ? figures.flushes / figures.writes : null) }, show: plain },
-  { title: 'stages', lines: Object.fromEntries(stages.map((stage, at) => [stage, figures => figures.stages[at] || null])), show: time },
 ];
 
 export function Plots({ history, frame }) {

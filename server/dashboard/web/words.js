@@ -126,8 +126,8 @@ const en = {
   watching: key => `Changes to ${key} will appear here.`,
 
   plots: 'Last five minutes',
-  plotTitles: { writes: 'Throughput (writes/s)', times: 'Write latency', flushes: 'Syncs per write', stages: 'Latency by stage' },
-  lines: { writes: 'writes', median: 'median', p99: 'p99', flushes: 'syncs', queued: 'queued', flushed: 'until synced', committed: 'until committed', applied: 'until applied' },
+  plotTitles: { writes: 'Throughput (writes/s)', times: 'Write latency', flushes: 'Syncs per write' },
+  lines: { writes: 'writes', median: 'median', p99: 'p99', flushes: 'syncs' },
   units: { ms: 'ms', s: 's', min: 'min', h: 'h', d: 'd' },
 };
 
@@ -244,8 +244,8 @@ const zh = {
   watching: key => `${key} 的变化会显示在这里。`,
 
   plots: '最近几分钟',
-  plotTitles: { writes: '每秒写入次数', times: '写入延迟', flushes: '每次写入的刷盘次数', stages: '各阶段延迟' },
-  lines: { writes: '写入', median: '中位数', p99: 'p99', flushes: '刷盘', queued: '排队', flushed: '到刷盘', committed: '到提交', applied: '到应用' },
+  plotTitles: { writes: '每秒写入次数', times: '写入延迟', flushes: '每次写入的刷盘次数' },
+  lines: { writes: '写入', median: '中位数', p99: 'p99', flushes: '刷盘' },
   units: { ms: '毫秒', s: '秒', min: '分钟', h: '小时', d: '天' },
 };
 

@@ -5,9 +5,6 @@
 groups:
   - name: little-raft-values
     rules:
-      # Write latency by stage. Each stage starts where the previous one ends.
-      - record: instance_stage:little_raft_write_seconds:p99
-        expr: histogram_quantile(0.99, sum by (job, instance, stage, le) (rate(little_raft_write_stage_seconds_bucket[5m])))
       - record: instance:etcd_wal_fsync_seconds:p99
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])))
       - record: instance:etcd_backend_commit_seconds:p99

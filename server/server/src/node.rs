@@ -29,7 +29,6 @@ use crate::store::{
     CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
     txn_cost,
 };
-use crate::traces;
 use crate::views::Views;
 use crate::work::offload;
 
@@ -118,7 +117,7 @@ impl Node {
         let started_at = Instant::now();
         let pending = self.metrics.propose();
         let applied = loop {
-            match traces::propose(&self.replica, command.clone()).await {
+            match self.replica.propose(command.clone()).await {
                 Err(ProposeError::DiskFull) if started_at.elapsed() < patience => {
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }

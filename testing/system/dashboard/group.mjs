@@ -13,7 +13,7 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
   const wave = length => Math.sin(time / length);
   const figures = {
     writes: 1280 + 200 * wave(9000), flushes: 96 + 9 * wave(7000),
-    stages: [0.04, 0.21, 0.38, 0.02], median: 0.68 + 0.1 * wave(5000), p99: 2.1 + wave(3000),
+    median: 0.68 + 0.1 * wave(5000), p99: 2.1 + wave(3000),
   };
   const replicas = all.map(at => {
     const written = entries - (behind[at] ?? 0) - (condition(at) === 'runs' ? 0 : 900);

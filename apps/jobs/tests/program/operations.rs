@@ -161,7 +161,7 @@ fn metrics_cover_requests_disk_events_and_archive() {
         r#"jobs_request_duration_seconds_sum{request="put"}"#,
         r#"jobs_request_errors_total{code="UNKNOWN_COMMAND",request="other"}"#,
         "jobs_disk_available_bytes",
-        r#"little_raft_write_stage_seconds_count{stage="queued"}"#,
+        r#"little_raft_elections_total{cause="timeout"}"#,
         "little_raft_archive_is_writer",
     ] {
         let value = metrics.lines().find_map(|line| line.strip_prefix(name));

@@ -174,7 +174,7 @@ impl<M: RawStateMachine> Engine<M> {
         // Check the deadlines last, so that a request whose outcome has just become known does not
         // time out.
         self.expire(now);
-        self.outputs.events = self.events.take(now, &self.raft, self.applied.index);
+        self.outputs.events = self.events.take(&self.raft);
         mem::take(&mut self.outputs)
     }
 
@@ -201,7 +201,7 @@ impl<M: RawStateMachine> Engine<M> {
             if let Some(last) = write.entries.last() {
                 self.backlog.appended(now, last);
             }
-            self.write(now, write, raft.acknowledgement);
+            self.write(write, raft.acknowledgement);
         }
         if let Some(base) = raft.install {
             self.install(base);
@@ -231,16 +231,9 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Passes new entries to the log writer, and notes which of them are this replica's proposals.
-    fn write(&mut self, now: Now, write: Write, acknowledgement: Option<Box<Message>>) {
-        if let Some(first) = write.entries.first() {
-            self.events.stages.truncate(first.position.index);
-        }
+    fn write(&mut self, write: Write, acknowledgement: Option<Box<Message>>) {
         for entry in write.entries.iter() {
-            if let Some(stopwatch) = self.proposals.appended(entry) {
-                self.events
-                    .stages
-                    .follow(now.monotonic, entry.position.index, stopwatch);
-            }
+            self.proposals.appended(entry);
             self.changes.appended(entry);
         }
         self.outputs.write = Some(LogWork {

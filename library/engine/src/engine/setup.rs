@@ -56,7 +56,7 @@ impl<M: RawStateMachine> Engine<M> {
             peer_warnings: BTreeMap::new(),
             compaction,
             snapshot_sender,
-            events: EventCollector::new(engine.is_observed, raft.membership().version),
+            events: EventCollector::new(raft.membership().version),
             raft,
             outputs: EngineOutputs::default(),
         })

@@ -37,9 +37,6 @@ impl<M: RawStateMachine> Engine<M> {
             None => &mut self.default_deadlines,
         };
         deadlines.add(after(now, timeout), submission.waiter.wait().expirable());
-        if let Some(submitted_at) = submission.submitted_at {
-            self.events.stages.accepted(now.monotonic, submitted_at);
-        }
         let ended = &mut self.outputs.ended;
         self.proposals.add(submission, ended);
         self.proposals.send(now, &mut self.raft, ended);

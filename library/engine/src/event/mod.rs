@@ -53,8 +53,6 @@ pub enum Event {
     /// An operation failed, but the replica will retry it or can continue without it. The text
     /// describes the failure.
     Warning(String),
-    /// A batch of writes has completed a stage, and spent the given time in it.
-    Stage(Stage, Duration),
     /// The latency of one write to the log, including the fsync.
     Synced(Duration),
     /// The minimum round-trip time from this leader to the given follower, measured over one
@@ -77,20 +75,6 @@ pub enum Event {
     FollowerStalled(ReplicaId),
     /// The replica is stopping.
     Stopped(StopReason),
-}
-
-/// One of the consecutive stages that make up the latency of a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Stage {
-    /// The time from the call to `propose` until the Raft core accepts the proposal, including any
-    /// wait for a leader.
-    Queued,
-    /// The time until the entry is written and synced to this replica's log.
-    Synced,
-    /// The time until the entry is durable on a quorum. Only the leader reports this stage.
-    Committed,
-    /// The time until this replica's state machine has applied the entry.
-    Applied,
 }
 
 /// One self-healing run on a member.
@@ -163,7 +147,7 @@ impl Observer {
         let id = self.id;
         match event {
             // Too frequent to log.
-            Event::Stage(..) | Event::Synced(_) | Event::RoundTrip(..) => {}
+            Event::Synced(_) | Event::RoundTrip(..) => {}
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
             // Followed by a `Stopped` event, which has more detail.
             Event::Raft(

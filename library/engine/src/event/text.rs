@@ -40,7 +40,6 @@ impl Display for Event {
             ),
             Self::Repair(repair) => healing(repair, f),
             Self::Warning(text) => f.write_str(text),
-            Self::Stage(stage, time) => write!(f, "{stage:?}: a batch of writes took {time:.1?}"),
             Self::Synced(time) => write!(f, "synced the log in {time:.1?}"),
             Self::RoundTrip(to, time) => write!(f, "round trip to {to} took {time:.1?}"),
             Self::Sent(to, bytes) => write!(f, "sent {bytes} bytes to {to}"),

@@ -28,7 +28,6 @@ use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
 use crate::requests::submission::Submission;
-use crate::stopwatch::Stopwatch;
 use crate::{RETRY, after, is_due};
 
 /// The uncommitted commands. `sent` followed by `unsent` is the order of submission.
@@ -118,9 +117,6 @@ impl<R: Send + 'static> Proposals<R> {
             }
             let unknown = ProposeError::Unknown(UnknownCause::Timeout);
             submission.waiter.wait().set_timeout_error(unknown);
-            if let Some(stopwatch) = &submission.stopwatch {
-                stopwatch.enter(None, now.monotonic);
-            }
             let payload = submission.payload.clone();
             let number = self.propose(
                 now,
@@ -175,20 +171,20 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// If the newly appended `entry` belongs to a pending attempt, records the entry's index in
-    /// that attempt. Returns the attempt's stopwatch, if it has one.
-    pub fn appended(&mut self, entry: &Entry) -> Option<&Stopwatch> {
+    /// that attempt.
+    pub fn appended(&mut self, entry: &Entry) {
         let at = self
             .sent
             .binary_search_by_key(&entry.proposal, |attempt| attempt.number);
-        let attempt = &mut self.sent[at.ok()?];
+        let Ok(at) = at else { return };
+        let attempt = &mut self.sent[at];
         // Another replica may have chosen the same prefix.
         let Submission { kind, checksum, .. } = attempt.submission;
         if (entry.position.term, entry.kind, entry.checksum) != (self.term, kind, checksum) {
-            return None;
+            return;
         }
         attempt.index = Some(entry.position.index);
         self.window = self.window.saturating_add(1);
-        attempt.submission.stopwatch.as_ref()
     }
 
     /// Records that the entries up to `last` are committed, and returns their waiters for the

@@ -8,7 +8,6 @@ use little_raft_core::EntryKind;
 use crate::error::ProposeError;
 use crate::pending::Responder;
 use crate::requests::outcome::Waiter;
-use crate::stopwatch::Stopwatch;
 
 /// A command and its waiter. If an attempt is lost, the engine proposes the command again.
 #[derive(Debug)]
@@ -23,10 +22,6 @@ pub struct Submission<R> {
     pub term: Option<u64>,
     /// The timeout, if it differs from the default.
     pub timeout: Option<Duration>,
-    /// The monotonic time of submission, if known.
-    pub submitted_at: Option<u64>,
-    /// Records the command's progress, if the caller requested that.
-    pub stopwatch: Option<Stopwatch>,
     /// Receives the outcome.
     pub waiter: Waiter<R>,
 }
@@ -45,8 +40,6 @@ impl<R> Submission<R> {
             payload,
             term: None,
             timeout: None,
-            submitted_at: None,
-            stopwatch: None,
             waiter,
         }
     }

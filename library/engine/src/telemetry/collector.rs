@@ -6,15 +6,11 @@ use little_raft_core::{Input, Message, Now, Raft, RaftEvent, ReplicaId, State};
 use crate::event::Event;
 use crate::telemetry::peer_faults::PeerFaults;
 use crate::telemetry::round_trips::RoundTrips;
-use crate::telemetry::stages::{Reached, Stages};
 
 /// The undelivered events, and the state needed to derive new ones.
 pub(crate) struct EventCollector {
     events: Vec<Event>,
-    /// Whether to measure write latency and round-trip times.
-    is_observed: bool,
     peer_faults: PeerFaults,
-    pub(crate) stages: Stages,
     round_trips: RoundTrips,
     /// The followers that were stalled at the last check.
     stalled: Vec<ReplicaId>,
@@ -23,12 +19,10 @@ pub(crate) struct EventCollector {
 }
 
 impl EventCollector {
-    pub(crate) fn new(is_observed: bool, members_version: u64) -> Self {
+    pub(crate) fn new(members_version: u64) -> Self {
         Self {
             events: Vec::new(),
-            is_observed,
             peer_faults: PeerFaults::default(),
-            stages: Stages::default(),
             round_trips: RoundTrips::default(),
             stalled: Vec::new(),
             members_version,
@@ -70,8 +64,7 @@ impl EventCollector {
     }
 
     /// Takes all events, including those for changes in the Raft core since the last call.
-    /// `applied` is the state machine's last applied index.
-    pub(crate) fn take(&mut self, now: Now, raft: &Raft, applied: u64) -> Vec<Event> {
+    pub(crate) fn take(&mut self, raft: &Raft) -> Vec<Event> {
         let membership = raft.membership();
         if membership.version != self.members_version {
             self.members_version = membership.version;
@@ -81,20 +74,6 @@ impl EventCollector {
         let new = stalled.iter().filter(|id| !self.stalled.contains(id));
         self.events.extend(new.copied().map(Event::FollowerStalled));
         self.stalled = stalled;
-        if self.is_observed || self.stages.has_stopwatches {
-            let reached = Reached {
-                last: raft.last().index,
-                durable: raft.durable(),
-                committed: raft.committed(),
-                applied,
-            };
-            let term = (raft.term(), raft.state() == State::Leader);
-            let passed = self.stages.poll(now.monotonic, term, reached);
-            let events = passed
-                .into_iter()
-                .map(|(stage, time)| Event::Stage(stage, time));
-            self.events.extend(events);
-        }
         std::mem::take(&mut self.events)
     }
 }

@@ -5,8 +5,6 @@ use little_raft_core::message::Forward;
 use little_raft_core::{Rejection, prefix_of};
 
 use super::*;
-use crate::event::Stage;
-use crate::stopwatch::Stopwatch;
 
 const ELECTION: Duration = Duration::from_secs(1);
 
@@ -19,8 +17,6 @@ struct Follower {
     term: u64,
     last: LogId,
     forwards: Vec<Forward>,
-    /// The withheld sync completions while the disk is stalled.
-    late_flushes: Option<Vec<EngineInput<Nothing>>>,
 }
 
 impl Follower {
@@ -32,7 +28,6 @@ impl Follower {
             term: 1,
             last: LogId::default(),
             forwards: Vec::new(),
-            late_flushes: None,
         };
         follower.append(&[], 0);
         follower
@@ -45,27 +40,6 @@ impl Follower {
             answer,
         )));
         pending
-    }
-
-    /// Proposes a command, and returns a function that reads its stage times in milliseconds.
-    fn propose_timed(&mut self, command: &'static str) -> impl Fn() -> [Option<u128>; 4] + use<> {
-        let stopwatch = Stopwatch::start(self.now.monotonic);
-        let mut submission = Submission::command(command.into(), Responder::new().0);
-        submission.stopwatch = Some(stopwatch.clone());
-        self.step(EngineInput::Propose(submission));
-        move || {
-            let stages = stopwatch.stages();
-            [
-                None,
-                Some(Stage::Synced),
-                Some(Stage::Committed),
-                Some(Stage::Applied),
-            ]
-            .map(|stage| {
-                let entered = stages.iter().find(|(entered, _)| *entered == stage);
-                entered.map(|(_, time)| time.as_millis())
-            })
-        }
     }
 
     /// Takes the proposals that were forwarded since the last call, and asserts that they contain
@@ -161,8 +135,7 @@ impl Follower {
                 }
             }
             let flushed = |work: LogWork| Input::Synced(work.write.number);
-            let flushes = self.late_flushes.as_mut().unwrap_or(&mut inputs);
-            flushes.extend(outputs.write.map(flushed).map(EngineInput::Raft));
+            inputs.extend(outputs.write.map(flushed).map(EngineInput::Raft));
             for work in outputs
                 .apply
                 .into_iter()
@@ -381,43 +354,4 @@ fn commands_beyond_the_limit_are_rejected() {
     follower.append(&[&first], 1);
     let _fits = follower.propose("c");
     follower.forwarded(["c"]);
-}
-
-#[test]
-fn stopwatch_times_its_own_entry() {
-    let (mut follower, ms) = (Follower::new(), Duration::from_millis);
-    let (first, second) = (follower.propose_timed("a"), follower.propose_timed("b"));
-    let [a, b] = follower.forwarded(["a", "b"]);
-    follower.pass(ms(1));
-    follower.append(&[&a], 0);
-    follower.pass(ms(2));
-    follower.late_flushes = Some(Vec::new());
-    follower.append(&[&b], 0);
-    follower.pass(ms(4));
-    follower.commit();
-    assert_eq!(first(), [0, 1, 1, 7].map(Some));
-    assert_eq!(second(), [Some(0), Some(3), None, None]);
-    follower.pass(ms(8));
-    for flush in follower
-        .late_flushes
-        .take()
-        .expect("disk should be stalled")
-    {
-        follower.step(flush);
-    }
-    assert_eq!(second(), [0, 3, 15, 15].map(Some));
-}
-
-#[test]
-fn stopwatch_resets_when_its_entry_is_replaced() {
-    let mut follower = Follower::new();
-    let (before, _first) = (follower.last, follower.propose("a"));
-    let times = follower.propose_timed("b");
-    let [a, b] = follower.forwarded(["a", "b"]);
-    follower.append(&[&a, &b], 0);
-    follower.pass(Duration::from_millis(5));
-    follower.elect(before);
-    follower.commit();
-    follower.forwarded(["a", "b"]);
-    assert_eq!(times(), [Some(5), None, None, None]);
 }

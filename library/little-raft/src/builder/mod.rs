@@ -314,7 +314,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// let replica = builder
     ///     .observer(|event| match event {
     ///         Event::Raft(event) => println!("{event:?}"),
-    ///         Event::Stage(stage, latency) => println!("{stage:?} after {latency:?}"),
+    ///         Event::Synced(latency) => println!("synced the log in {latency:?}"),
     ///         _ => {}
     ///     })
     ///     .start(Counter::default)?;
@@ -323,7 +323,6 @@ impl<M: RawStateMachine> Builder<M> {
     /// # }
     /// ```
     pub fn observer(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
-        self.engine.is_observed = true;
         self.listener = Some(Arc::new(listener));
         self
     }

@@ -46,7 +46,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
 use little_raft_node::pool::Pool;
 use little_raft_node::{
-    Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus, SkipMarkers, clock,
+    Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus, SkipMarkers,
 };
 
 pub(crate) use self::background::Background;
@@ -211,13 +211,9 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Queues a user's input for the algorithm, or rejects it if the inbox is full or the replica
     /// has stopped.
-    pub(crate) fn input(&self, mut input: EngineInput<M>) {
-        let bytes = match &mut input {
-            EngineInput::Propose(proposal) => {
-                let has_listener = self.status.observer.has_listener();
-                proposal.submitted_at = has_listener.then(clock::monotonic);
-                proposal.payload.len()
-            }
+    pub(crate) fn input(&self, input: EngineInput<M>) {
+        let bytes = match &input {
+            EngineInput::Propose(proposal) => proposal.payload.len(),
             EngineInput::Query(query, _) => query.len(),
             _ => 0,
         };

@@ -77,7 +77,7 @@ fn serve<M: RawStateMachine>(
             let options = ProposeOptions::new().request_id(request_id).timeout(time);
             let replica = replica()?;
             let (answer, proposed) = Responder::new();
-            replica.submit_encoded(command, options, Waiter::Response(answer), None);
+            replica.submit_encoded(command, options, Waiter::Response(answer));
             let max_bytes = replica.max_command_bytes();
             drop(replica);
             proposed.wait().map_err(Failure::from).and_then(|response| {

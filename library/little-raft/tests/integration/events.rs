@@ -8,7 +8,7 @@ use little_raft::Replica;
 use little_raft::cluster::{MemberChange, MemoryCluster};
 use little_raft::config::Timing;
 use little_raft::error::{StopReason, StorageError};
-use little_raft::status::{Campaign, Event, RaftEvent, Stage};
+use little_raft::status::{Campaign, Event, RaftEvent};
 use little_raft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
@@ -47,7 +47,7 @@ impl EventLog {
 }
 
 #[test]
-fn writes_report_latency_of_each_stage() {
+fn fsyncs_round_trips_and_traffic_are_reported() {
     let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
@@ -63,17 +63,6 @@ fn writes_report_latency_of_each_stage() {
     });
     let replicas: Vec<_> = replicas.collect();
     outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
-    events.await_from(
-        1,
-        "the wait for the leader",
-        |event| matches!(event, Event::Stage(Stage::Queued, time) if *time > Duration::ZERO),
-    );
-    for stage in [Stage::Synced, Stage::Committed, Stage::Applied] {
-        events.await_any(
-            "a stage",
-            |_, event| matches!(event, Event::Stage(passed, _) if *passed == stage),
-        );
-    }
     events.await_any(
         "an fsync",
         |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),

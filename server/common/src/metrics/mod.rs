@@ -4,15 +4,13 @@ mod archive;
 mod registrar;
 
 use little_raft::status::{Campaign, Event, RaftEvent, Repair, Status};
-use prometheus::{Histogram, IntCounterVec, IntGauge};
+use prometheus::{IntCounterVec, IntGauge};
 
 pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
 pub use self::registrar::{Registrar, signed};
 
 /// The metrics of a replica, its archiver and its process.
 pub struct ReplicaMetrics {
-    /// Indexed by [`Stage`](little_raft::status::Stage).
-    stages: [Histogram; 4],
     elections: IntCounterVec,
     is_healing: IntGauge,
     last_repair: IntGauge,
@@ -28,13 +26,6 @@ impl ReplicaMetrics {
             prometheus::process_collector::ProcessCollector::for_self(),
         ))
         .expect("metric names should be unique");
-        let stages = to.times(
-            "little_raft_write_stage_seconds",
-            "Write latency by stage, in seconds.",
-            &["stage"],
-            0.000_1,
-            16,
-        );
         let elections = to.counters(
             "little_raft_elections_total",
             "Total number of elections started by this member.",
@@ -45,8 +36,6 @@ impl ReplicaMetrics {
         }
         let register = |gauge: &ArchiveGauge| to.gauge(gauge.name, gauge.help);
         Self {
-            stages: ["queued", "flushed", "committed", "applied"]
-                .map(|stage| stages.with_label_values(&[stage])),
             elections,
             is_healing: to.gauge(
                 "little_raft_is_repairing",
@@ -64,9 +53,6 @@ impl ReplicaMetrics {
     /// Updates the metrics from a replica event.
     pub fn on_event(&self, event: &Event) {
         match event {
-            Event::Stage(stage, time) => {
-                self.stages[*stage as usize].observe(time.as_secs_f64());
-            }
             Event::Repair(repair) => self.set_repair(repair),
             Event::Raft(RaftEvent::ElectionStarted(cause)) => {
                 let cause = match cause {

@@ -106,11 +106,7 @@ impl MethodCounters {
             span: traces.and_then(|tracer| tracer.begin(name, request.headers())),
         };
         let request = request.map(|body| counted(body, &self.received, None));
-        let response = match &call.span {
-            Some(span) => Box::pin(span.over(answer(request))).await,
-            None => answer(request).await,
-        };
-        let response = response.unwrap_or_else(Status::into_http);
+        let response = answer(request).await.unwrap_or_else(Status::into_http);
         call.record_status(response.headers());
         response.map(|body| counted(body, &self.sent, Some(call)))
     }
@@ -147,7 +143,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         self.method.handled[self.code].inc();
-        if let Some(span) = &self.span {
+        if let Some(span) = &mut self.span {
             span.end(self.code);
         }
         if let Some(seconds) = &self.method.seconds {

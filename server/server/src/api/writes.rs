@@ -13,7 +13,6 @@ use crate::port::connections::Connection;
 use crate::port::response_memory::{MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, rejected};
 use crate::store::{CommandResponse, Reader};
-use crate::traces::in_current_span;
 use crate::work::Origin;
 
 /// The maximum pause after an expensive command. The pause is capped because the command may have
@@ -78,13 +77,13 @@ impl Api {
         // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;
         let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
-        tokio::spawn(in_current_span(async move {
+        tokio::spawn(async move {
             let started_at = Instant::now();
             // Fails if the caller has disconnected.
             drop(answer.send(node.propose_for(caller, command).await));
             tokio::time::sleep(started_at.elapsed().min(PAUSE_MAX)).await;
             drop(turn);
-        }));
+        });
         answered.await.map_err(|_| status::stopped())?
     }
 }

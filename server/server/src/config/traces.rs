@@ -10,8 +10,7 @@ const MILLION: u32 = 1_000_000;
 /// prefix `--experimental-`.
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
-    /// Export request traces to an OpenTelemetry collector. A trace of a write shows the latency of
-    /// each stage.
+    /// Export request traces to an OpenTelemetry collector.
     #[arg(
         long,
         default_value_t = false,

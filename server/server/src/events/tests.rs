@@ -3,7 +3,7 @@ use std::sync::Arc;
 use little_raft::cluster::{Member, Membership, Role};
 use little_raft::error::StopReason;
 use little_raft::raw::LogId;
-use little_raft::status::{Campaign, IgnoreReason, Stage, StepDown};
+use little_raft::status::{Campaign, IgnoreReason, StepDown};
 
 use super::*;
 
@@ -134,7 +134,6 @@ fn translations_contain_the_same_numbers() {
 #[test]
 fn high_frequency_events_are_hidden() {
     let constant = [
-        Event::Stage(Stage::Queued, TIME),
         Event::Synced(Duration::from_millis(3)),
         Event::RoundTrip(OTHER, TIME),
         Event::Sent(OTHER, 9),

@@ -1,11 +1,11 @@
-//! The span of a request, and its propagation to the handler.
+//! The span of a request.
 
 use axum::http::HeaderMap;
+use opentelemetry::KeyValue;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
-use opentelemetry::trace::{Span, SpanKind, Status, TraceContextExt, Tracer};
-use opentelemetry::{Context, KeyValue};
+use opentelemetry::trace::{Span, SpanKind, Status, Tracer};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::SdkTracer;
+use opentelemetry_sdk::trace::{self as sdk, SdkTracer};
 use tonic::Code;
 
 /// The maximum accepted length of `traceparent` or `tracestate`, as the W3C recommends. A limit is
@@ -43,18 +43,8 @@ const FAILURES: [Code; 6] = [
     Code::DataLoss,
 ];
 
-tokio::task_local! {
-    /// The traced request that this task is handling.
-    static CURRENT: CallSpan;
-}
-
 /// The span of a sampled request.
-#[derive(Clone)]
-pub(crate) struct CallSpan {
-    pub(super) tracer: SdkTracer,
-    /// The context that holds the span.
-    pub(super) context: Context,
-}
+pub(crate) struct CallSpan(sdk::Span);
 
 impl CallSpan {
     pub(super) fn begin(tracer: &SdkTracer, method: &str, headers: &HeaderMap) -> Option<Self> {
@@ -64,40 +54,18 @@ impl CallSpan {
         span.is_recording().then(|| {
             span.set_attribute(KeyValue::new("rpc.system.name", "grpc"));
             span.set_attribute(KeyValue::new("rpc.method", method.to_owned()));
-            let (tracer, context) = (tracer.clone(), client.with_span(span));
-            Self { tracer, context }
+            Self(span)
         })
     }
 
-    /// Returns the span of the current task's request, if it is traced.
-    pub(super) fn current() -> Option<Self> {
-        CURRENT.try_with(Self::clone).ok()
-    }
-
-    /// Runs `work` within this span, so that its writes become child spans.
-    pub(crate) fn over<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(self.clone(), work)
-    }
-
     /// Ends the span with a gRPC status code.
-    pub(crate) fn end(&self, code: usize) {
-        let (span, name) = (self.context.span(), CODES.get(code).unwrap_or(&"UNKNOWN"));
+    pub(crate) fn end(&mut self, code: usize) {
+        let (span, name) = (&mut self.0, CODES.get(code).unwrap_or(&"UNKNOWN"));
         span.set_attribute(KeyValue::new("rpc.response.status_code", *name));
         if FAILURES.iter().any(|failure| *failure as usize == code) {
             span.set_status(Status::error(*name));
         }
         span.end();
-    }
-}
-
-/// Attaches `work` to the current request's span, even if it runs on another task.
-pub(crate) fn in_current_span<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    let call = CallSpan::current();
-    async move {
-        match call {
-            Some(call) => call.over(work).await,
-            None => work.await,
-        }
     }
 }
 

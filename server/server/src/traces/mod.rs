@@ -1,9 +1,7 @@
-//! OpenTelemetry tracing. Each request is a span, named as in etcd, and the stages of a write are
-//! its child spans.
+//! OpenTelemetry tracing. Each request is a span, named as in etcd.
 
 mod call;
 mod export;
-mod stages;
 
 use std::time::Duration;
 
@@ -14,9 +12,8 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 
 use crate::config::TraceConfig;
-pub(crate) use call::{CallSpan, in_current_span};
+pub(crate) use call::CallSpan;
 use export::Exporter;
-pub(crate) use stages::propose;
 
 /// The timeout for exporting the remaining spans at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -6,8 +6,7 @@ use little_raft::status::Event;
 use little_raft_dashboard::frame::ReplicaMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The maximum number of latency samples per stage per second, which is enough for representative
-/// statistics.
+/// The maximum number of latency samples per second, which is enough for representative statistics.
 const TIMES_MAX: usize = 4096;
 
 /// The samples of the current second, and the statistics of the previous one.
@@ -15,8 +14,6 @@ const TIMES_MAX: usize = 4096;
 pub struct Samples {
     started_at: Option<(Instant, u64)>,
     flushes: u64,
-    /// Indexed by [`Stage`](little_raft::status::Stage).
-    stages: [Vec<Duration>; 4],
     answered: Vec<Duration>,
     before: Option<ReplicaMetrics>,
 }
@@ -24,18 +21,14 @@ pub struct Samples {
 impl Samples {
     /// Records a replica event.
     pub fn on_event(&mut self, event: &Event) {
-        match event {
-            Event::Synced(_) => self.flushes += 1,
-            Event::Stage(stage, time) => {
-                keep(&mut self.stages[*stage as usize], *time);
-            }
-            _ => {}
-        }
+        self.flushes += u64::from(matches!(event, Event::Synced(_)));
     }
 
     /// Records the end-to-end latency of a write.
     pub fn answered(&mut self, time: Duration) {
-        keep(&mut self.answered, time);
+        if self.answered.len() < TIMES_MAX {
+            self.answered.push(time);
+        }
     }
 
     /// Returns the statistics of the last full second. `committed` is the current commit index.
@@ -54,20 +47,12 @@ impl Samples {
             self.before = (time < 2 * SECOND).then(|| ReplicaMetrics {
                 writes: a_second(committed.saturating_sub(before)),
                 flushes: a_second(self.flushes),
-                stages: std::array::from_fn(|stage| quantile(&mut self.stages[stage], 0.5)),
                 median: quantile(&mut answered, 0.5),
                 p99: quantile(&mut answered, 0.99),
             });
-            self.stages = Default::default();
             (self.flushes, self.started_at) = (0, Some((now, committed)));
         }
         self.before.clone()
-    }
-}
-
-fn keep(times: &mut Vec<Duration>, time: Duration) {
-    if times.len() < TIMES_MAX {
-        times.push(time);
     }
 }
 

@@ -111,7 +111,7 @@ fn metric_types_and_labels_match_etcd() {
 }
 
 #[test]
-fn write_is_counted_and_each_stage_is_timed() {
+fn write_and_its_fsync_are_counted_and_timed() {
     let pages = free_url();
     let server = Server::ours_with(&["--metrics=extensive", "--listen-metrics-urls", &pages]);
     let calls = |code: &str| {
@@ -139,9 +139,11 @@ fn write_is_counted_and_each_stage_is_timed() {
         // A request is counted just after its response is sent.
         assert!(started_at.elapsed() < TIMEOUT, "{counts:?}");
     };
-    for stage in ["queued", "flushed", "committed", "applied"] {
-        let series = format!("little_raft_write_stage_seconds_count{{stage=\"{stage}\"}}");
-        assert!(value(&after, &series) > value(&before, &series), "{stage}");
+    for series in [
+        "etcd_disk_wal_fsync_duration_seconds_count",
+        r#"grpc_server_handling_seconds_count{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#,
+    ] {
+        assert!(value(&after, series) > value(&before, series), "{series}");
     }
     for (name, least) in [
         ("etcd_server_has_leader", 1.0),

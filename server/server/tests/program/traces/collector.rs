@@ -59,20 +59,13 @@ impl Collector {
         self.0.lock().expect("lock should not be poisoned").clone()
     }
 
-    /// Waits for the request span in `trace`, and returns that span with its child spans. Child
-    /// spans end before their parent, so they have all arrived by the time the request span
-    /// arrives.
-    pub async fn call(&self, trace: u128) -> (Span, Vec<Span>) {
+    /// Waits for the request span in `trace`.
+    pub async fn call(&self, trace: u128) -> Span {
         loop {
-            let mut spans = self.spans();
-            spans.retain(|span| span.trace_id == trace.to_be_bytes());
-            if let Some(call) = spans.pop_if(|span| span.name.contains('/')) {
-                assert!(
-                    spans
-                        .iter()
-                        .all(|child| child.parent_span_id == call.span_id)
-                );
-                return (call, spans);
+            let is_call =
+                |span: &Span| span.trace_id == trace.to_be_bytes() && span.name.contains('/');
+            if let Some(call) = self.spans().into_iter().find(is_call) {
+                return call;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -87,7 +80,6 @@ pub fn attribute(span: &Span, key: &str) -> Option<String> {
         .find(|attribute| attribute.key == key)?;
     match value.clone()?.value? {
         Value::StringValue(text) => Some(text),
-        Value::BoolValue(is_set) => Some(is_set.to_string()),
         _ => None,
     }
 }

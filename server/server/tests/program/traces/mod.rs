@@ -5,13 +5,12 @@ mod collector;
 use std::time::Duration;
 
 use little_raft_api::etcdserverpb::PutRequest;
-use opentelemetry_proto::tonic::trace::v1::Span;
 use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, disable_elections, free_port, http};
+use crate::common::{Server, disable_elections, free_port};
 use collector::{Collector, attribute};
 
 const ON: &str = "--enable-distributed-tracing";
@@ -20,7 +19,6 @@ const ALL: &str = "--distributed-tracing-sampling-rate=1000000";
 const HURRIED: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
 /// The ID of the client's span.
 const PARENT: u64 = 7;
-const PAUSE: Duration = Duration::from_millis(500);
 
 /// Puts a key. `trace` contains the trace ID and a flag that indicates whether the client requests
 /// sampling.
@@ -64,74 +62,33 @@ fn pause(server: &Server) {
     waitpid(Some(server.pid()), WaitOptions::UNTRACED).expect("process should stop");
 }
 
-/// Puts a key in `trace` while the servers in `paused` are suspended for `PAUSE`.
-async fn slow_put(server: &Server, trace: u128, paused: &[Server]) {
-    paused.iter().for_each(pause);
-    let resume = async {
-        let waits = "\netcd_server_proposals_pending 1\n";
-        until(|| http(server.address(), "/metrics").contains(waits)).await;
-        tokio::time::sleep(PAUSE).await;
-        for server in paused {
-            server.resume();
-        }
-    };
-    let (answer, ()) = tokio::join!(put(server, Some((trace, true))), resume);
-    answer.expect("put should succeed after the pause");
-}
-
-fn names(spans: &[Span]) -> Vec<&str> {
-    spans.iter().map(|span| &span.name[..]).collect()
-}
-
-/// Checks that the put in `trace` consists of the consecutive stages in `expected`. Returns the
-/// stage during which most of the pause occurred, if any.
-async fn slow_stage(collector: &Collector, trace: u128, expected: &[&str]) -> Option<String> {
-    let (call, stages) = collector.call(trace).await;
-    assert_eq!(call.name, "etcdserverpb.KV/Put");
-    assert_eq!(call.parent_span_id, PARENT.to_be_bytes());
-    assert_eq!(names(&stages), expected);
-    for pair in stages.windows(2) {
-        assert_eq!(pair[0].end_time_unix_nano, pair[1].start_time_unix_nano);
-    }
-    let time =
-        |span: &Span| Duration::from_nanos(span.end_time_unix_nano - span.start_time_unix_nano);
-    let longest = stages.into_iter().max_by_key(time)?;
-    (time(&longest) > PAUSE / 2).then_some(longest.name)
-}
-
-/// On a busy disk, another stage can take longer than the injected pause. The test therefore
-/// repeats the put until the trace shows the pause or the test times out.
 #[test]
-fn trace_of_slow_put_shows_the_slow_stage() {
+fn put_is_traced_as_one_span() {
     block_on(async {
         let (collector, address) = Collector::start(0);
-        let servers = three(&address).await;
-        let on_leader = ["queue", "local fsync", "quorum commit", "apply"];
-        let on_follower = ["queue", "forward", "local fsync", "quorum commit", "apply"];
-        let mut traces = 1..;
-        for (contact, paused, stages, slow) in [
-            (&servers[0], &servers[1..], &on_leader[..], "quorum commit"),
-            (&servers[1], &servers[..1], &on_follower[..], "forward"),
-        ] {
-            for trace in traces.by_ref() {
-                slow_put(contact, trace, paused).await;
-                if slow_stage(&collector, trace, stages).await.as_deref() == Some(slow) {
-                    break;
-                }
-            }
-        }
+        let server = Server::ours_in(&[HURRIED], &[ON, &address]);
+        ready(&server).await;
+        put(&server, Some((1, true)))
+            .await
+            .expect("put should succeed");
+        let call = collector.call(1).await;
+        assert_eq!(call.name, "etcdserverpb.KV/Put");
+        assert_eq!(call.parent_span_id, PARENT.to_be_bytes());
+        let code = attribute(&call, "rpc.response.status_code");
+        assert_eq!(code.as_deref(), Some("OK"));
+        assert_eq!(collector.spans(), [call]);
     });
 }
 
 #[test]
-fn trace_of_failed_put_shows_the_unfinished_stage() {
+fn span_of_failed_put_has_an_error_status() {
     block_on(async {
         let (collector, address) = Collector::start(0);
         let servers = three(&address).await;
         servers[1..].iter().for_each(pause);
         let failed = put(&servers[0], Some((1, true))).await;
         failed.expect_err("put should fail without a quorum");
-        let (call, stages) = collector.call(1).await;
+        let call = collector.call(1).await;
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
         assert_eq!(
@@ -139,8 +96,6 @@ fn trace_of_failed_put_shows_the_unfinished_stage() {
             Some(2),
             "the span should have an error status"
         );
-        assert_eq!(names(&stages), ["queue", "local fsync", "quorum commit"]);
-        assert!(attribute(&stages[2], "little_raft.unfinished").is_some());
     });
 }
 
@@ -161,7 +116,7 @@ fn client_sampling_decision_overrides_sampling_rate() {
             put(&server, Some((2, true)))
                 .await
                 .expect("put should succeed");
-            let (call, _) = collector.call(2).await;
+            let call = collector.call(2).await;
             let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
             assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
             let spans = collector.spans();
