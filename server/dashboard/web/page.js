@@ -1,6 +1,6 @@
 // The top-level layout, which selects the cluster or recording and the frame to display.
 
-import { html } from './preact.js';
+import { html, useState } from './preact.js';
 import { clock, long } from './format.js';
 import { healthOf } from './health.js';
 import { StageLegend } from './logs.js';
@@ -63,7 +63,7 @@ function Live({ state, actions, words }) {
     </div>`;
   return html`
     ${selected && html`<${Past} ...${{ history, selected, lost, actions, words }} />`}
-    <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), start: null, choose: actions.choose }}
+    <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, start: null, choose: actions.choose }}
       messages=${[]} kinds=${[]} time=${frame.time}>
       ${about.mode === 'demo' && html`<${TryIt} endpoints=${about.endpoints} send=${actions.send} />`}
     <//>`;
@@ -99,16 +99,21 @@ function Recorded({ recording: { title, about, history, player, kinds }, words }
   const { at, time } = player;
   const start = frames[0].time;
   const told = toldBy(frames.slice(0, at + 1).findLast(({ events }) => events?.length) ?? {});
-  const choose = event => { player.playing = false; player.go(frames.indexOf(event.frame)); };
+  const [selected, setSelected] = useState(null);
+  const choose = event => {
+    setSelected(event);
+    player.pause();
+    player.go(frames.indexOf(event.frame));
+  };
   return html`
     <div class="about"><h2>${title[words.language]}</h2><p>${about?.[words.language]}</p></div>
     <${PlayBar} player=${player} start=${start} />
-    <${Group} ...${{ history, frame: frames[at], start, told, choose, time, kinds }}
+    <${Group} ...${{ history, frame: frames[at], start, told, selected, choose, time, kinds }}
       messages=${messagesAt(frames[at], frames[at + 1], time)} />`;
 }
 
 /** The cluster at one point in time, with the events that led up to it. */
-function Group({ history, frame, messages, kinds, time, start, told, past, lost, act, buttons, choose, children }) {
+function Group({ history, frame, messages, kinds, time, start, told, past, selected, lost, act, buttons, choose, children }) {
   const health = healthOf(frame);
   const still = matchMedia('(prefers-reduced-motion: reduce)').matches;
   const boxes = frame.replicas.some(({ log }) => log.terms?.length);
@@ -126,7 +131,7 @@ function Group({ history, frame, messages, kinds, time, start, told, past, lost,
         <div class="table"><${Replicas} frame=${frame} act=${act} />${buttons}</div>
         ${children}
       </div>
-      <${Timeline} ...${{ history, frame, past, start, choose }} />
+      <${Timeline} ...${{ history, frame, selected, start, choose }} />
       <${Plots} history=${history} frame=${frame} />
     </div>`;
 }

@@ -10,7 +10,7 @@ import { useWords } from './words.js';
 const kinds = ['election', 'members', 'data', 'trouble', 'remark'];
 
 /** `start` is the start time of a recording, or `null` for a live cluster, whose newest events are listed first. */
-export function Timeline({ history, frame, past, start, choose }) {
+export function Timeline({ history, frame, selected, start, choose }) {
   const words = useWords();
   const [replica, setReplica] = useState('');
   const [kind, setKind] = useState('');
@@ -20,7 +20,7 @@ export function Timeline({ history, frame, past, start, choose }) {
     const list = replica || kind ? events.filter(fits) : [...events];
     return start === null ? list.reverse() : list;
   }, [events, events.length, replica, kind, start]);
-  const current = past || start !== null ? nearest(shown, frame, start) : -1;
+  const current = selected || start !== null ? currentIndex(shown, frame, selected, start) : -1;
   const row = event => html`<${Sentence} event=${event} names=${history.names} start=${start} />`;
   return html`
     <section class="timeline" aria-labelledby="happened">
@@ -41,8 +41,9 @@ export function Timeline({ history, frame, past, start, choose }) {
     </section>`;
 }
 
-/** Returns the index of the newest event at or before `frame`. */
-function nearest(events, frame, start) {
+/** Returns the index of the selected event if it belongs to `frame`, and otherwise that of the newest event up to `frame`. */
+function currentIndex(events, frame, selected, start) {
+  if (selected?.frame === frame && events.includes(selected)) return events.indexOf(selected);
   const shows = event => event.frame.time <= frame.time;
   return start === null ? events.findIndex(shows) : events.findLastIndex(shows);
 }

@@ -91,7 +91,7 @@ test('a new user writes a key, kills the leader and sees the failover explained'
       await button('Play').waitFor();
       const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
       await events.nth(3).click();
-      await page.waitForFunction(() => document.querySelector('.playbar input').value > 0);
+      await events.nth(3).and(page.locator('[aria-current]')).waitFor();
       const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
       const there = Number(await slider.inputValue());
       const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);
