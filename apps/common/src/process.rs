@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::{ArchiveHandle, LogThrottle, NotReady, ReplicaOptions, StatusChanges, shutdown, skip};
+use crate::{ArchiveHandle, LogThrottle, NotReady, StatusChanges, shutdown};
 
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
@@ -26,7 +26,6 @@ static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10))
 pub fn exit_with_replica<M: RawStateMachine>(
     replica: &Replica<M>,
     archiving: &ArchiveHandle<M>,
-    options: &ReplicaOptions,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -41,14 +40,16 @@ pub fn exit_with_replica<M: RawStateMachine>(
         // The thread below reports the result.
         let _ = stopping.stop().await;
     });
-    let (replica, archiving, options) = (replica.clone(), archiving.clone(), options.clone());
+    let (replica, archiving) = (replica.clone(), archiving.clone());
     let runtime = Handle::current();
     thread::spawn(move || {
         runtime.block_on(log_changes(StatusChanges::new(&replica)));
         archiving.stop();
         // This waits until the replica's files are closed.
         let reason = replica.stop().wait().err().or(replica.status().stopped);
-        end(&options, &reason.unwrap_or(StopReason::Requested));
+        let reason = reason.unwrap_or(StopReason::Requested);
+        crate::log!("replica {} has stopped: {reason}", replica.id());
+        process::exit(reason.is_failure().into());
     });
     Ok(())
 }
@@ -77,14 +78,6 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         }
         (leader, was_repairing) = (status.leader, repair.is_some());
     }
-}
-
-fn end(options: &ReplicaOptions, reason: &StopReason) {
-    crate::log!("replica {} has stopped: {reason}", options.id);
-    if let StopReason::Command { entry, .. } = reason {
-        crate::log!("{}", skip::advice(&options.data_dir, *entry));
-    }
-    process::exit(reason.is_failure().into());
 }
 
 /// Exits the process when standard input is closed.

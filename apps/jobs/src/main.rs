@@ -23,8 +23,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
-    SkipOptions, bind,
+    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions, bind,
 };
 use clap::Parser;
 use mimalloc::MiMalloc;
@@ -49,8 +48,6 @@ enum Options {
     Serve(Box<ServeOptions>),
     #[command(flatten)]
     Admin(AdminCommand),
-    /// Skip a poison entry that stops the replicas each time they start
-    Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
@@ -75,7 +72,6 @@ fn main() -> ExitCode {
         Options::Demo(options) => options.run("jobs", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
-        Options::Skip(options) => options.run(),
         Options::Archive(command) => command.run::<Machine>(),
         Options::Restore(options) => options.run::<Machine>(),
     })
@@ -90,7 +86,7 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         None => None,
     };
     let service = Service::start(&options.replica, options.max_job_size)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     if let Some(port) = metrics_port {
         tokio::spawn(metrics::serve(port, Arc::clone(&service)));
     }

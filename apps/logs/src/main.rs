@@ -53,7 +53,7 @@ use std::sync::Arc;
 
 use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, Connector, DemoOptions, Metrics, Port, ReplicaOptions,
-    RestoreOptions, SkipOptions, WebOptions, bind,
+    RestoreOptions, WebOptions, bind,
 };
 use axum::Router;
 use axum::http::HeaderValue;
@@ -134,8 +134,6 @@ enum Options {
     Policy(PolicyOptions),
     #[command(flatten)]
     Admin(AdminCommand),
-    /// Skip a poison entry that stops the replicas each time they start
-    Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
@@ -168,7 +166,6 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         }
         Options::Policy(options) => options.run().await?,
         Options::Admin(command) => command.run::<Machine>()?,
-        Options::Skip(options) => options.run()?,
         Options::Archive(command) => command.run::<Machine>()?,
         Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
@@ -201,7 +198,7 @@ async fn serve(
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
     let service = Service::start(options, flags)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving, options)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     let has_auth = users.is_some();
     let server = Server {
         is_relp_local: has_auth,

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use apps_common::{
     Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
-    SkipOptions, WebOptions, bind,
+    WebOptions, bind,
 };
 use clap::Parser;
 use tokio::runtime;
@@ -54,8 +54,6 @@ enum Options {
     Serve(Box<ServeOptions>),
     #[command(flatten)]
     Admin(AdminCommand),
-    /// Skip a poison entry that stops the replicas each time they start
-    Skip(SkipOptions),
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
@@ -92,7 +90,6 @@ fn main() -> ExitCode {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
-        Options::Skip(options) => options.run(),
         Options::Archive(command) => command.run::<Machine>(),
         Options::Restore(options) => options.run::<Machine>(),
         Options::Export(options) => options.run(),
@@ -120,7 +117,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // because the limit determines how many databases stay open.
     let port = Port::new(listener)?;
     let service = Service::start(&options.replica)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving, &options.replica)?;
+    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(

@@ -130,11 +130,8 @@ impl Leader {
             return Err(Rejection::ApplyPaused);
         }
         // If a witness, a learner or a replica with a full disk is elected, it transfers leadership
-        // as soon as it can, so it does not accept proposals. The exception is the agreement to
-        // skip a poison entry, because replicas that wait for it are stalled and cannot take over.
-        let unblocks_successor =
-            proposal.kind == EntryKind::Skip && !self.has_eligible_voter(common);
-        if self.transfer.is_some() || !(common.is_eligible_to_lead() || unblocks_successor) {
+        // as soon as it can, so it does not accept proposals.
+        if self.transfer.is_some() || !common.is_eligible_to_lead() {
             return Err(Rejection::Transferring);
         }
         if self.uncommitted_bytes >= common.config.max_uncommitted_bytes {

@@ -96,8 +96,6 @@ pub enum EntryKind {
     Digest,
     /// The expiry of a timer that the state machine has set.
     Wake,
-    /// A step in agreeing to skip an earlier poison entry, which no state machine could apply.
-    Skip,
 }
 
 /// An entry of the replicated log.

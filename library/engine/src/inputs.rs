@@ -7,7 +7,6 @@ use little_raft_core::{Input, Message, ReplicaId, SnapshotMeta};
 
 use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;
-use crate::machine::skips::SkipCommand;
 use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
@@ -43,8 +42,6 @@ pub enum EngineInput<M: RawStateMachine> {
     Scrubbed(Finding),
     /// Another replica has rejected this one.
     Rejected(Rejected),
-    /// A request to propose a command that skips an entry.
-    Skip(SkipCommand),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries
     /// for a follower.
     Raft(Input),

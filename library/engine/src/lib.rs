@@ -15,7 +15,6 @@
 
 pub mod context;
 pub mod encoding;
-pub mod entry_id;
 pub mod error;
 pub mod event;
 pub mod identity;
@@ -61,14 +60,13 @@ pub use inputs::{EngineInput, TransferRequest};
 pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
-    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyTrace, ApplyWork, Batch, Export,
-    SnapshotJob, SourceRequest,
+    Applied, Applier, ApplierConfig, ApplyOutcome, ApplyWork, Batch, Export, SnapshotJob,
+    SourceRequest,
 };
 pub use machine::digests::{DigestCommand, DigestReport};
 pub use machine::replicated::Replicated;
 pub use machine::retry::{Pause, is_disk_full};
 pub use machine::sessions::{SessionCommand, Sessions, library_state};
-pub use machine::skips::{Agreement, SkipCommand};
 pub use outputs::EngineOutputs;
 pub use requests::changes::ChangeRequest;
 pub use requests::completions::Completions;

@@ -109,8 +109,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// [`next_deadline`](Self::next_deadline).
     ///
     /// This method runs at the same log index on every replica, and must follow the same rules as
-    /// [`apply`](Self::apply). If an operator skips a call that panics, the timer no longer fires
-    /// for that value of `next_deadline`.
+    /// [`apply`](Self::apply).
     fn on_timer(&mut self, context: &Context) {
         let _ = context;
     }

@@ -5,8 +5,8 @@
 //! of this crate may change in any release.
 //!
 //! To read the source, start with `lifecycle.rs` and `running.rs`. `bootstrap` finds the cluster,
-//! `repair` restores lost data, `skip` handles poison entries, `status` publishes the status, and
-//! `storage` adapts the write-ahead log.
+//! `repair` restores lost data, `status` publishes the status, and `storage` adapts the write-ahead
+//! log.
 
 pub mod clock;
 pub mod pool;
@@ -20,7 +20,6 @@ mod peer;
 mod random;
 mod repair;
 mod running;
-mod skip;
 mod staging;
 mod status;
 mod storage;
@@ -36,7 +35,6 @@ pub use repair::{
     CORRUPT_DATA, MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer,
 };
 pub use running::Running;
-pub use skip::{PoisonEntries, SkipMarker, SkipMarkers, SkipStep, TRACE_FILE};
 pub use staging::staged;
 pub use status::{ApplyError, Follower, SharedStatus, Status};
 pub use storage::WalStorage;

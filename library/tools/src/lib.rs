@@ -2,7 +2,6 @@
 //!
 //! - [`recover`] continues a cluster from one survivor after the loss of a quorum.
 //! - [`restore`] creates a new cluster from a backup.
-//! - [`skip`] skips a poison entry.
 //! - [`inspect`] reads the identity of a replica that has not started.
 //! - [`replay`] applies exported entries to a state machine outside of a cluster.
 
@@ -10,7 +9,6 @@ pub mod inspect;
 pub mod recover;
 pub mod replay;
 pub mod restore;
-pub mod skip;
 
 mod error;
 mod owner;

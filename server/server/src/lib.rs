@@ -17,7 +17,6 @@ pub mod node;
 mod port;
 pub mod recover;
 pub mod serve;
-pub mod skip;
 mod status;
 pub mod store;
 pub mod traces;

@@ -14,7 +14,6 @@ use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, Snapshot
 use little_raft_server::config::{ServeArgs, environment, go_flags};
 use little_raft_server::recover::{self, RecoverArgs, RecoverError};
 use little_raft_server::serve::{self, ServeError};
-use little_raft_server::skip::{self, SkipArgs};
 use mimalloc::MiMalloc;
 
 use manual::{CompletionArgs, ManualArgs};
@@ -41,7 +40,6 @@ enum Command {
     /// Recover from permanent quorum loss by making a stopped member the only member of a new
     /// cluster.
     Recover(RecoverArgs),
-    Skip(SkipArgs),
     /// Run a three-member demo cluster that shows elections, writes, reads, failover and restarts.
     Demo(DemoArgs),
     #[command(flatten)]
@@ -72,7 +70,6 @@ fn main() -> ExitCode {
     match line.command {
         Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
         Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
-        Command::Skip(args) => end(skip::run(&args), failure),
         Command::Demo(args) => end(demo::run(&args), DemoError::exit_code),
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
         Command::Snapshot(command) => {
@@ -117,7 +114,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let hidden: Vec<clap::Arg> = shared.map(|arg| arg.clone().hide(true)).collect();
     let hide =
         |command: clap::Command, name| command.mut_subcommand(name, |own| own.args(hidden.clone()));
-    let apart = ["serve", "recover", "skip", "demo", "completion", "manual"];
+    let apart = ["serve", "recover", "demo", "completion", "manual"];
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {

@@ -177,7 +177,6 @@ fn kind(u: &mut Unstructured<'_>) -> Result<EntryKind> {
         EntryKind::Session,
         EntryKind::Digest,
         EntryKind::Wake,
-        EntryKind::Skip,
     ])?)
 }
 

@@ -215,7 +215,7 @@ impl Cluster {
     /// Terminates a process without a graceful shutdown, and restarts it.
     pub fn restart(&mut self, at: usize, flags: &[&str]) {
         let log = self.replicas.remove(at).log();
-        for word in ["has stopped", "panicked", "skip", "damaged", "corrupt"] {
+        for word in ["has stopped", "panicked", "damaged", "corrupt"] {
             assert!(!log.contains(word), "{log}");
         }
         self.replicas.insert(at, self.serve(at, flags));

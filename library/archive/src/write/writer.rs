@@ -12,8 +12,6 @@ use std::time::Instant;
 
 use little_raft::error::ReadError;
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Codec, Entry, EntryKind};
-use little_raft_engine::SkipCommand;
 
 use super::job::{Job, POLL_INTERVAL};
 use super::maintenance::Maintenance;
@@ -154,15 +152,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let applied = job.replica.status().applied;
         let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
-                let cause = "the next log entries were compacted before they were archived";
-                return self.record_gap(cause).map(|()| false);
-            }
-            // The skipped entry may already be in the archive, if it was applied successfully at
-            // first. A replay would apply that entry too, and then fail at the decision.
-            Ok(entries) if entries.iter().any(is_skip_decision) => {
-                return self
-                    .record_gap("the cluster skipped an entry")
-                    .map(|()| false);
+                return self.record_gap().map(|()| false);
             }
             entries => entries?,
         };
@@ -209,13 +199,14 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     }
 
     /// Records a gap, and resumes at the applied index with a new snapshot.
-    fn record_gap(&mut self, cause: &str) -> Result<()> {
+    fn record_gap(&mut self) -> Result<()> {
         let since = Utc(system_time(self.end.restorable_until()));
         self.end = self
             .job
             .mark_gap(&self.timeline, self.end.next(), self.clock.latest)?;
         tracing::warn!(
-            "the archive has a gap after {since}, because {cause}; resuming with a snapshot"
+            "the archive has a gap after {since}, because the next log entries were compacted \
+             before they were archived; resuming with a snapshot"
         );
         self.snapshots = Snapshots::default();
         Ok(())
@@ -241,13 +232,4 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.checked = Instant::now();
         Ok(())
     }
-}
-
-/// Returns whether `entry` records the cluster's decision to skip an earlier entry.
-fn is_skip_decision(entry: &Entry) -> bool {
-    entry.kind == EntryKind::Skip
-        && matches!(
-            SkipCommand::from_bytes(entry.payload.clone()),
-            Ok(SkipCommand::Decide(_))
-        )
 }

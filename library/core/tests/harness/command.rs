@@ -18,7 +18,6 @@
 //! Requests
 //! propose 1 "x" [bytes=300] [after=w] [prefix=7]
 //!                            proposes "x", optionally ordered after the proposal "w"
-//! propose 1 "x" kind=skip    proposes an entry of the agreement to skip a poison entry
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
 //!     timing:10ms:100ms readmit:2:5@1 [expecting=2]
 //!                            proposes a membership change; `spare` adds a learner; if the leader
@@ -71,9 +70,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use little_raft_core::message::MessageClass;
-use little_raft_core::{
-    Change, EntryKind, Input, LogId, Message, Proposal, ReplicaId, State, Timing,
-};
+use little_raft_core::{Change, Input, LogId, Message, Proposal, ReplicaId, State, Timing};
 
 use super::parse::{Words, altered, change, number, start, time};
 use super::transcript;
@@ -277,10 +274,6 @@ impl World {
         };
         let after = words.option("after").and_then(ticket_of);
         let proposal = Proposal {
-            kind: match words.option("kind") {
-                Some("skip") => EntryKind::Skip,
-                _ => EntryKind::Command,
-            },
             after: after.map_or(0, |ticket| self.number(words, ticket as u64)),
             ..Proposal::command(0, payload)
         };

@@ -143,7 +143,7 @@ pub fn applied(entry: &Entry) -> Option<String> {
         EntryKind::Command | EntryKind::Session => {
             Some(format!("apply {index} {}", payload(&entry.payload)))
         }
-        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake | EntryKind::Skip => None,
+        EntryKind::Noop | EntryKind::Digest | EntryKind::Wake => None,
         EntryKind::Membership => entry
             .membership()
             .map(|membership| format!("apply {index} {}", members(&membership))),

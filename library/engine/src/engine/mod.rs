@@ -109,9 +109,6 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
             EngineInput::Scrubbed(finding) => self.repair_in_place(now, finding),
             EngineInput::Rejected(rejected) => self.rejected(rejected),
-            EngineInput::Skip(command) => {
-                self.propose_internal(now, EntryKind::Skip, command.to_bytes());
-            }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
                 if let Input::Unreachable(peer) = input {
@@ -286,7 +283,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.restart_stall_timer(now);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
-        self.compaction.skipped = applied.skipped;
         if let Some(report) = applied.digest_report {
             let command = DigestCommand::Report(self.raft.config().id, report);
             self.propose_internal(now, EntryKind::Digest, command.to_bytes());

@@ -9,7 +9,6 @@ use thiserror::Error;
 pub use self::client::ClientError;
 pub use self::propose::{ProposeError, UnknownCause};
 pub use self::start::StartError;
-pub use crate::entry_id::EntryId;
 use crate::pending::Abandoned;
 
 mod client;
@@ -485,25 +484,17 @@ pub enum StopReason {
         /// The index at which the states were compared.
         index: u64,
     },
-    /// The state machine panicked while applying a command or handling its timer.
+    /// The state machine panicked while applying a command or handling its timer. The entry stays
+    /// in the log, and is applied again after a restart.
     #[error(
-        "the state machine panicked at entry {entry}: {text}; restart with a fixed binary, or \
-         skip the entry on each replica that stops at it"
+        "the state machine panicked at entry {index}: {text}; restart with a corrected binary, or \
+         restore the cluster to a point before that entry"
     )]
     Command {
-        /// The entry that was being applied.
-        entry: EntryId,
+        /// The index of the entry that was being applied.
+        index: u64,
         /// The panic message.
         text: Arc<str>,
-    },
-    /// The replica has applied an entry that the cluster has skipped.
-    #[error(
-        "this replica applied entry {entry}, which the cluster has skipped, so its state has \
-         diverged; remove this replica and add a new one"
-    )]
-    NotSkipped {
-        /// The skipped entry.
-        entry: EntryId,
     },
     /// One of the replica's threads panicked.
     #[error("panicked: {0}")]

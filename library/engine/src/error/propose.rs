@@ -98,13 +98,6 @@ pub enum ProposeError {
         /// The command's sequence number.
         number: u64,
     },
-    /// An operator has skipped the command because it caused the state machines to fail. The
-    /// command was not applied, either by this attempt or by an earlier one.
-    #[error(
-        "the command was skipped because it made the replicas fail; it was not applied; do not \
-         propose it again"
-    )]
-    Skipped,
     /// The state machine has no response encoding, which sessions require. Nothing was proposed.
     #[error(
         "sessions require the state machine to define `RESPONSE_ENCODING`; nothing was proposed"

@@ -12,7 +12,6 @@ use little_raft_core::{
 };
 
 use crate::callback::read_only;
-use crate::entry_id::EntryId;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
 use crate::inputs::EngineInput;
@@ -21,7 +20,7 @@ use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
 use crate::pending::Responder;
 use crate::raw::{Kind, RawStateMachine};
-use crate::requests::outcome::{ProposalResult, Waiter};
+use crate::requests::outcome::Waiter;
 use crate::requests::reads::ReadTask;
 use crate::snapshots::snapshot_sender::SnapshotRead;
 use crate::snapshots::source::Source;
@@ -61,7 +60,6 @@ pub struct Applier<M: RawStateMachine> {
     pub(crate) is_encoding: Arc<AtomicBool>,
     /// The reason why the last attempt to take or save a snapshot failed, if it did.
     snapshot_error: Option<Arc<str>>,
-    trace: Option<Box<dyn ApplyTrace>>,
     /// Pending snapshot requests, each with the index that the snapshot must cover.
     snapshot_requests: Vec<(u64, Responder<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
@@ -71,9 +69,8 @@ pub struct Applier<M: RawStateMachine> {
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
     received: Option<u64>,
-    /// The index of the last snapshot, or the durable index if the state machine is durable. A
-    /// skipped entry can be compacted once this index is at least the index of that entry.
-    covered: u64,
+    /// The last known durable index of a durable state machine.
+    durable: u64,
     /// The index of the last snapshot that was installed since startup, or zero.
     installed: u64,
     /// Reads that wait for a snapshot to be installed. This is `Some` if the next entries to apply
@@ -81,14 +78,6 @@ pub struct Applier<M: RawStateMachine> {
     until_install: Option<Vec<Box<dyn ReadTask<M>>>>,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
-}
-
-/// Records the entry that is being applied, so that it is known even if the process aborts.
-pub trait ApplyTrace: Send + Sync {
-    /// Called before the entry is applied. An error stops the replica.
-    fn begin(&self, entry: EntryId) -> Result<(), StopReason>;
-    /// Called afterward, unless applying has panicked. An error stops the replica.
-    fn end(&self, entry: EntryId) -> Result<(), StopReason>;
 }
 
 /// The snapshot policy and the session limit.
@@ -169,8 +158,6 @@ pub struct Applied {
     pub is_comparison_due: bool,
     /// The cluster time at which the state machine's timer fires.
     pub next_deadline: Option<u64>,
-    /// The index of the last entry that was skipped, or zero.
-    pub skipped: u64,
 }
 
 /// A snapshot that a follower needs.
@@ -221,7 +208,7 @@ impl<M: RawStateMachine> Applier<M> {
             (newest, None)
         };
         let mut applier = Self {
-            covered: newest.as_ref().map_or(0, |base| base.position.index),
+            durable: 0,
             newest,
             installed: 0,
             due_bytes: 0,
@@ -237,7 +224,6 @@ impl<M: RawStateMachine> Applier<M> {
             saving: false,
             is_encoding: Arc::default(),
             snapshot_error: None,
-            trace: None,
             snapshot_requests: Vec::new(),
             until_install: None,
             observer: None,
@@ -386,8 +372,9 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.position()
     }
 
-    /// Returns the entry that is being applied. After a panic, this is the entry that caused it.
-    pub fn applying(&self) -> Option<EntryId> {
+    /// Returns the index of the entry that is being applied. After a panic, this is the entry that
+    /// caused it.
+    pub fn applying(&self) -> Option<u64> {
         self.state.applying
     }
 
@@ -396,35 +383,14 @@ impl<M: RawStateMachine> Applier<M> {
         self.state.retry = Retry(Some(Box::new(pause)));
     }
 
-    /// Reports each entry to `trace`.
-    pub fn trace_with(&mut self, trace: impl ApplyTrace + 'static) {
-        self.trace = Some(Box::new(trace));
-    }
-
     /// Returns the reason why the last attempt to take or save a snapshot failed, if it did.
     pub fn snapshot_error(&self) -> Option<&Arc<str>> {
         self.snapshot_error.as_ref()
     }
 
-    /// Marks an entry to be skipped instead of applied.
-    pub fn skip(&mut self, entry: EntryId) {
-        self.state.to_skip.push(entry);
-    }
-
-    /// Pauses applying until a snapshot is installed.
-    pub fn await_install(&mut self) {
-        self.until_install = Some(Vec::new());
-    }
-
-    /// Reads entries of `first..=last` from the storage, starting at `first`. The result is empty
-    /// if the storage does not have that entry yet.
-    pub fn read_log(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
-        self.reader.entries(first, last, READ_BYTES_MAX)
-    }
-
     /// Reads at least one entry of `first..=last`, starting at `first`.
     fn stored(&self, first: u64, last: u64) -> Result<Vec<LogEntry>, StorageError> {
-        let entries = self.read_log(first, last)?;
+        let entries = self.reader.entries(first, last, READ_BYTES_MAX)?;
         if entries.is_empty() {
             Err(StorageError::fatal(
                 "the log returned no entries for a non-empty range",
@@ -441,11 +407,6 @@ impl<M: RawStateMachine> Applier<M> {
         last: u64,
         max_bytes: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
-        // Report a skipped entry as compacted. It is about to be compacted anyway, and would crash
-        // any consumer that applied it.
-        if first <= self.state.last_skipped() {
-            return Err(StorageError::Compacted("an entry was skipped".into()));
-        }
         // After a snapshot is installed, the log may not have been reset yet, so it may still
         // contain entries that were never committed.
         if first <= self.installed {
@@ -495,7 +456,7 @@ impl<M: RawStateMachine> Applier<M> {
                 while next <= last {
                     let entries = match self.stored(next, last) {
                         Err(StorageError::Compacted(_)) => {
-                            self.await_install();
+                            self.until_install = Some(Vec::new());
                             covered_by_snapshot(waiters);
                             break;
                         }
@@ -517,7 +478,6 @@ impl<M: RawStateMachine> Applier<M> {
             digest_report: self.state.take_digest_report(),
             is_comparison_due: self.state.is_comparison_due(),
             next_deadline: self.state.next_deadline(),
-            skipped: self.state.last_skipped(),
         })
     }
 
@@ -550,7 +510,7 @@ impl<M: RawStateMachine> Applier<M> {
     ) -> Result<bool, StopReason> {
         let (mut answers, mut has_yielded) = (Vec::new(), false);
         for entry in runs.iter().flat_map(|run| run.iter()) {
-            let ended = self.apply_entry(entry)?;
+            let ended = self.state.apply(entry)?;
             self.since_count += 1;
             self.since_bytes += entry.bytes();
             if waiters
@@ -573,21 +533,6 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(has_yielded)
     }
 
-    fn apply_entry(
-        &mut self,
-        entry: &LogEntry,
-    ) -> Result<Option<ProposalResult<M::Response>>, StopReason> {
-        let id = EntryId::of(entry);
-        let trace = self.trace.as_ref();
-        let Some(trace) = trace.filter(|_| self.state.runs_user_code(entry)) else {
-            return self.state.apply(entry);
-        };
-        trace.begin(id)?;
-        let outcome = self.state.apply(entry);
-        trace.end(id)?;
-        outcome
-    }
-
     fn serve(&self, read: Box<dyn ReadTask<M>>) {
         if read.wait().is_awaited() {
             read.run(&self.state.machine, self.state.visible_index());
@@ -605,7 +550,7 @@ impl<M: RawStateMachine> Applier<M> {
         self.plan_next();
         self.publish_applied();
         (self.since_count, self.since_bytes) = (0, 0);
-        self.covered = base.position.index;
+        self.durable = base.position.index;
         self.installed = base.position.index;
         Ok(self.progress())
     }
@@ -635,7 +580,6 @@ impl<M: RawStateMachine> Applier<M> {
             digest_report: None,
             is_comparison_due: self.state.is_comparison_due(),
             next_deadline: self.state.next_deadline(),
-            skipped: self.state.last_skipped(),
         }
     }
 
@@ -680,8 +624,7 @@ impl<M: RawStateMachine> Applier<M> {
 
     fn durable_if_due(&mut self) -> Result<Option<u64>, StopReason> {
         let due = self.since_count >= DURABLE_EVERY_COUNT.min(self.config.snapshot_entries)
-            || self.since_bytes >= DURABLE_EVERY_BYTES.min(self.config.snapshot_bytes.1)
-            || self.covered < self.state.last_skipped();
+            || self.since_bytes >= DURABLE_EVERY_BYTES.min(self.config.snapshot_bytes.1);
         if !self.state.is_durable() || !due {
             return Ok(None);
         }
@@ -690,18 +633,17 @@ impl<M: RawStateMachine> Applier<M> {
         let (entries, bytes) = self.poll_durable();
         if entries >= self.config.snapshot_entries.min(UNSYNCED_MAX.0)
             || bytes >= self.config.snapshot_bytes.1.min(UNSYNCED_MAX.1)
-            || self.covered < self.state.last_skipped()
         {
             self.sync()?;
         }
-        self.remove_received(self.covered);
-        Ok(Some(self.covered))
+        self.remove_received(self.durable);
+        Ok(Some(self.durable))
     }
 
     /// Reads the durable index, and returns the number of entries and bytes that are not durable.
     fn poll_durable(&mut self) -> (u64, usize) {
         let durable = M::Kind::last_persisted(&self.state.machine).map_or(0, |(at, _)| at.index);
-        if std::mem::replace(&mut self.covered, durable) < durable {
+        if std::mem::replace(&mut self.durable, durable) < durable {
             self.unsynced_bytes = 0;
             self.snapshot_error.take_if(|error| **error == *NOT_SYNCED);
         }
@@ -764,7 +706,6 @@ impl<M: RawStateMachine> Applier<M> {
         self.answer_snapshot_requests();
         let due = self.since_count >= self.config.snapshot_entries
             || self.since_bytes >= self.due_bytes
-            || self.covered < self.state.last_skipped()
             || !self.snapshot_requests.is_empty();
         if self.state.is_durable() || self.saving || !due {
             return None;
@@ -774,7 +715,6 @@ impl<M: RawStateMachine> Applier<M> {
 
     fn take_snapshot(&mut self) -> Option<SnapshotJob<M::Snapshot>> {
         (self.since_count, self.since_bytes) = (0, 0);
-        self.covered = self.state.position().index;
         match self.snapshot() {
             Ok(snapshot) => {
                 self.saving = true;

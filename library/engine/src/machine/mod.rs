@@ -6,4 +6,3 @@ pub(crate) mod digests;
 pub(crate) mod replicated;
 pub(crate) mod retry;
 pub(crate) mod sessions;
-pub(crate) mod skips;

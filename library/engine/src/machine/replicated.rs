@@ -11,12 +11,10 @@ use little_raft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, Sn
 
 use crate::callback::read_only;
 use crate::context::{Context, to_unix_nanos};
-use crate::entry_id::EntryId;
 use crate::error::{ProposeError, StopReason, StorageError};
 use crate::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::machine::retry::{Retry, is_disk_full, is_not_corruption, is_transient};
 use crate::machine::sessions::{SessionCommand, Sessions, library_state};
-use crate::machine::skips::SkipCommand;
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::RequestId;
@@ -42,10 +40,8 @@ pub struct Replicated<M> {
     stored_index: u64,
     /// Whether an entry has been applied since the last commit.
     has_uncommitted: bool,
-    /// The entries that the cluster has agreed to skip.
-    pub(crate) to_skip: Vec<EntryId>,
-    /// The entry that is being applied.
-    pub(super) applying: Option<EntryId>,
+    /// The index of the entry that is being applied.
+    pub(super) applying: Option<u64>,
     pub(super) retry: Retry,
     /// The log indices of the most recently rejected session commands. Only rejections since
     /// startup are included.
@@ -65,7 +61,6 @@ impl<M: RawStateMachine> Replicated<M> {
             digests: Digests::default(),
             digest_report: None,
             has_uncommitted: false,
-            to_skip: Vec::new(),
             applying: None,
             retry: Retry::default(),
             rejected: BTreeSet::new(),
@@ -88,11 +83,6 @@ impl<M: RawStateMachine> Replicated<M> {
         self.digests.is_comparison_due()
     }
 
-    /// Returns the index of the last skipped entry, or zero.
-    pub fn last_skipped(&self) -> u64 {
-        self.sessions.last_skipped()
-    }
-
     /// Returns the time of the last command, in nanoseconds since the Unix epoch.
     pub fn time(&self) -> u64 {
         self.sessions.time()
@@ -103,18 +93,8 @@ impl<M: RawStateMachine> Replicated<M> {
         read_only("next_deadline", || self.timer()).ok().flatten()
     }
 
-    /// A skipped timer is still set in the state, and would panic again if it fired.
     fn timer(&self) -> Option<u64> {
-        let at = self.machine.next_deadline().map(to_unix_nanos);
-        at.filter(|at| !self.sessions.has_skipped_timer(*at))
-    }
-
-    /// Returns whether applying `entry` may call `apply` or `on_timer`.
-    pub(super) fn runs_user_code(&self, entry: &LogEntry) -> bool {
-        matches!(
-            entry.kind,
-            EntryKind::Command | EntryKind::Session | EntryKind::Wake
-        ) && !self.to_skip.contains(&EntryId::of(entry))
+        self.machine.next_deadline().map(to_unix_nanos)
     }
 
     /// Returns whether the state machine persists its own state.
@@ -268,14 +248,6 @@ impl<M: RawStateMachine> Replicated<M> {
         if entry.kind != EntryKind::Digest {
             self.digests.state_changed();
         }
-        if self.to_skip.contains(&EntryId::of(entry)) {
-            let timer = (entry.kind == EntryKind::Wake).then(|| self.next_deadline());
-            self.sessions
-                .skip(new.index, session_key(entry), timer.flatten());
-            // A replay could not find the timer, once the state machine has stored later commands.
-            self.commit()?;
-            return Ok(Some(Err(ProposeError::Skipped)));
-        }
         Ok(match entry.kind {
             EntryKind::Noop => None,
             EntryKind::Membership => {
@@ -292,10 +264,6 @@ impl<M: RawStateMachine> Replicated<M> {
                 self.wake(entry);
                 None
             }
-            EntryKind::Skip => {
-                self.check_skipped(entry)?;
-                None
-            }
             EntryKind::Command => {
                 let response = self.apply_command(entry, &entry.payload)?;
                 response.map(|response| Ok(Outcome::Response(response)))
@@ -305,7 +273,7 @@ impl<M: RawStateMachine> Replicated<M> {
 
     fn wake(&mut self, entry: &LogEntry) {
         let time = self.sessions.advance_time(entry.time);
-        self.applying = Some(EntryId::of(entry));
+        self.applying = Some(entry.position.index);
         // An earlier wake entry may already have fired this timer.
         if entry.position.index > self.stored_index && self.timer().is_some_and(|at| at <= time) {
             let context = Context::at(entry.position, time);
@@ -326,7 +294,7 @@ impl<M: RawStateMachine> Replicated<M> {
         }
         let context = Context::at(entry.position, time);
         let attempt = || {
-            self.applying = Some(EntryId::of(entry));
+            self.applying = Some(entry.position.index);
             let command = (M::COMMAND_ENCODING.decode)(payload);
             let command = command.map_err(|error| undecodable(context.index, error));
             let response = command.and_then(|command| self.machine.apply(command, &context));
@@ -335,17 +303,6 @@ impl<M: RawStateMachine> Replicated<M> {
         };
         let response = self.retry.run(context.index, is_transient, attempt);
         response.map(Some).map_err(write_failed)
-    }
-
-    /// Stops the replica if it has applied an entry that the cluster has decided to skip.
-    fn check_skipped(&self, entry: &LogEntry) -> Result<(), StopReason> {
-        let command = SkipCommand::from_bytes(entry.payload.clone());
-        match command.map_err(|_| unreadable("skip", entry.position))? {
-            SkipCommand::Decide(entry) if !self.sessions.has_skipped(entry.position.index) => {
-                Err(StopReason::NotSkipped { entry })
-            }
-            _ => Ok(()),
-        }
     }
 
     fn compare(&mut self, entry: &LogEntry) -> Result<(), StopReason> {
@@ -439,17 +396,6 @@ impl<M: RawStateMachine> Replicated<M> {
                     .ok_or(ProposeError::ResponseDiscarded { number }))
             }
         }
-    }
-}
-
-/// Returns the session key of an entry's command, if it has one.
-fn session_key(entry: &LogEntry) -> Option<RequestId> {
-    match (
-        entry.kind,
-        SessionCommand::from_bytes(entry.payload.clone()),
-    ) {
-        (EntryKind::Session, Ok(SessionCommand::RequestId(request_id, ..))) => Some(request_id),
-        _ => None,
     }
 }
 

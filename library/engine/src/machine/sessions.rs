@@ -1,5 +1,5 @@
-//! The library's part of the replicated state: sessions with their cached responses, skipped
-//! entries, and the current time. It is included in every snapshot.
+//! The library's part of the replicated state: sessions with their cached responses, and the
+//! current time. It is included in every snapshot.
 //!
 //! It is identical on every replica at a given index, except that a replica may lack a response.
 //! Whether a command is applied must therefore never depend on a response or on its size.
@@ -47,18 +47,6 @@ pub struct Sessions {
     bytes: usize,
     /// The latest entry timestamp.
     time: u64,
-    /// The skipped entries, in log order. The list is short, because only an operator can skip an
-    /// entry.
-    skipped: Vec<Skipped>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Skipped {
-    index: u64,
-    /// The session key of the entry's command, if it has one.
-    request_id: Option<RequestId>,
-    /// The time of the timer that the entry would have fired, if any.
-    timer: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,37 +94,13 @@ impl Sessions {
         }
     }
 
-    /// Records that the entry at `index` is skipped. Retries of its command are rejected.
-    pub fn skip(&mut self, index: u64, request_id: Option<RequestId>, timer: Option<u64>) {
-        self.skipped.push(Skipped {
-            index,
-            request_id,
-            timer,
-        });
-    }
-
-    /// Returns whether the timer for this time was skipped.
-    pub fn has_skipped_timer(&self, at: u64) -> bool {
-        self.skipped.iter().any(|skipped| skipped.timer == Some(at))
-    }
-
-    /// Returns whether the entry at `index` was skipped.
-    pub fn has_skipped(&self, index: u64) -> bool {
-        self.skipped.iter().any(|skipped| skipped.index == index)
-    }
-
-    /// Returns the index of the last skipped entry, or zero.
-    pub fn last_skipped(&self) -> u64 {
-        self.skipped.last().map_or(0, |skipped| skipped.index)
-    }
-
     /// Records that the entry at `index` is an attempt to apply a session command. Returns the
     /// cached response for a retry, or `None` for the first attempt.
     ///
     /// # Errors
     ///
-    /// Fails if the session or the response has been evicted, the sequence number belongs to a
-    /// different command, or the command was skipped. The command must not be applied in that case.
+    /// Fails if the session or the response has been evicted, or if the sequence number belongs to
+    /// a different command. The command must not be applied in that case.
     pub fn attempt(
         &mut self,
         index: u64,
@@ -146,10 +110,6 @@ impl Sessions {
         let RequestId {
             session, number, ..
         } = request_id;
-        let mut skipped = self.skipped.iter().filter_map(|skipped| skipped.request_id);
-        if skipped.any(|key| (key.session, key.number) == (session, number)) {
-            return Err(ProposeError::Skipped);
-        }
         let known = self.by_id.get_mut(&session);
         let known = known.ok_or(ProposeError::SessionExpired { session })?;
         self.by_use.remove(&known.used);
@@ -255,21 +215,18 @@ impl CachedResponse {
 codec_struct! {
     SessionState { used, settled, answered }
     CachedResponse { checksum, response }
-    Skipped { index, request_id, timer }
 }
 
 impl Codec for Sessions {
     fn encode(&self, out: &mut BytesMut) {
         self.by_id.encode(out);
         self.time.encode(out);
-        self.skipped.encode(out);
     }
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let by_id: BTreeMap<u64, SessionState> = Codec::decode(input)?;
         Ok(Self {
             time: Codec::decode(input)?,
-            skipped: Codec::decode(input)?,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
             count: by_id.values().map(|known| known.answered.len()).sum(),
             bytes: by_id.values().map(SessionState::bytes).sum(),

@@ -36,8 +36,6 @@ pub(crate) struct Compaction {
     next_sample: u64,
     /// The free space on the log's disk, if known.
     pub free_bytes: Option<u64>,
-    /// The index of the last skipped entry, or zero.
-    pub skipped: u64,
     /// The durable index of a durable state machine.
     stored: u64,
 }
@@ -68,7 +66,6 @@ impl Compaction {
             samples: VecDeque::new(),
             next_sample: 0,
             free_bytes: None,
-            skipped: 0,
             stored: 0,
         };
         compaction.next_sample = compaction.step_bytes();
@@ -155,12 +152,6 @@ impl Compaction {
             follower.match_index.max(least)
         });
         let index = held.fold(self.free, u64::min);
-        // A follower would crash if it applied a skipped entry, so compact that entry immediately.
-        // The follower then receives a snapshot instead.
-        let kept = self.saved.iter().copied().fold(self.stored, u64::max);
-        if self.cut < self.skipped && self.skipped <= kept {
-            return Some(self.cut_at(index.max(self.skipped)));
-        }
         let is_due = index > self.cut && self.is_worth_compacting(index);
         is_due.then(|| self.cut_at(index))
     }
@@ -322,15 +313,6 @@ mod tests {
             "the allowed space should be used: {}",
             log.cut
         );
-    }
-
-    #[test]
-    fn skipped_entry_is_compacted_after_the_next_snapshot() {
-        let mut log = new();
-        log.skipped = 7;
-        assert_eq!(log.due(receiving(0).into_iter()), None);
-        log.saved(9);
-        assert_eq!(log.due(receiving(0).into_iter()), Some(7));
     }
 
     /// If the entries from before a restart were not counted, every restart would increase the

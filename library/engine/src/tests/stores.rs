@@ -3,13 +3,10 @@
 use std::io;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, EntryKind, Identity, LogId, Member, ReplicaId, SnapshotMeta};
+use little_raft_core::{Identity, LogId, Member, ReplicaId, SnapshotMeta};
 
 use super::START;
 use crate::encoding::Encoding;
-use crate::entry_id::EntryId;
-use crate::machine::replicated::Replicated;
-use crate::machine::sessions::Sessions;
 use crate::memory_storage::MemoryStorage;
 use crate::raw::{Durable, DurableStateMachine, LibraryState, RawStateMachine};
 use crate::{Context, StartingReplica, persisted_meta};
@@ -67,21 +64,4 @@ fn each_import_is_another_instance() {
         imported.membership.instance
     });
     assert_ne!(first, second);
-}
-
-#[test]
-fn skipped_timer_is_committed_before_the_next_command() {
-    let entry = Entry {
-        position: LogId::new(1, 1),
-        proposal: 0,
-        kind: EntryKind::Wake,
-        time: 0,
-        checksum: 0,
-        payload: Bytes::new(),
-    };
-    let (at, sessions) = (SnapshotMeta::default(), Sessions::default());
-    let mut state = Replicated::new(Store::default(), at, sessions, 1);
-    state.to_skip.push(EntryId::of(&entry));
-    state.apply(&entry).unwrap();
-    assert_eq!(state.machine.last_persisted().0, entry.position);
 }

@@ -11,8 +11,7 @@ use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
 use little_raft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
 use little_raft_node::{
-    Bootstrap, Host, MemberFileWriter, PeerReply, Peers, Settings, SkipMarkers, WalStorage, clock,
-    random,
+    Bootstrap, Host, MemberFileWriter, PeerReply, Peers, Settings, WalStorage, clock, random,
 };
 
 use super::Builder;
@@ -136,13 +135,10 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         member_file: Option<MemberFileWriter>,
     ) -> Result<(), StartError> {
         let (settings, peers) = (&self.settings, self.peers.clone());
-        let dir = settings.has_data_dir().then(|| settings.chosen_data_dir());
-        let markers = dir.as_deref().map(SkipMarkers::new);
         let started = self.runtime.start(
             workers,
             peers,
             member_file.map(|it| (it, settings.plan_bootstrap())),
-            markers,
         );
         self.background = Some(started.map_err(|error| StartError::Thread(error.into()))?);
         Ok(())

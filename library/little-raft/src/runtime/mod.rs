@@ -45,9 +45,7 @@ use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
 use little_raft_node::pool::Pool;
-use little_raft_node::{
-    Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus, SkipMarkers,
-};
+use little_raft_node::{Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus};
 
 pub(crate) use self::background::Background;
 pub(crate) use self::feed::Entries;
@@ -168,7 +166,6 @@ impl<M: RawStateMachine> Runtime<M> {
         workers: Workers<M>,
         peers: RemotePeers,
         member_file: Option<(MemberFileWriter, Bootstrap)>,
-        markers: Option<SkipMarkers>,
     ) -> io::Result<Background<M>> {
         let Workers {
             log,
@@ -182,7 +179,7 @@ impl<M: RawStateMachine> Runtime<M> {
             workers::write_log(runtime, log, &cluster)
         })?;
         self.spawn("raft-apply", move |runtime| {
-            workers::apply(runtime, applier, &snapshots, markers.as_ref())
+            workers::apply(runtime, applier, &snapshots)
         })
         .inspect_err(|_| self.end_workers())?;
         Ok(Background::new(self, peers, files, scrubber, member_file))

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use little_raft_core::{Input, SnapshotMeta};
@@ -15,8 +14,7 @@ use little_raft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
     SnapshotJob, Unavailable,
 };
-use little_raft_node::clock::coarse_uptime;
-use little_raft_node::{PoisonEntries, SkipMarkers, SkipStep, TRACE_FILE, clock};
+use little_raft_node::clock::{self, coarse_uptime};
 
 use super::pause::ApplyPause;
 use super::stop::panicked;
@@ -26,8 +24,6 @@ use super::{Runtime, SharedCluster};
 const RETRY_FULL: Duration = Duration::from_millis(200);
 /// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which the log and the skip markers are polled for a poison entry.
-const SKIP_INTERVAL: Duration = Duration::from_millis(20);
 /// The reads among the work that the apply thread takes at once may run for this fraction of the
 /// timeout. The remaining ones are rejected if newer work is waiting, so that under overload no
 /// request waits for more than two such rounds.
@@ -88,26 +84,19 @@ pub(super) fn apply<M: RawStateMachine>(
     runtime: &Arc<Runtime<M>>,
     mut applier: Applier<M>,
     snapshots: &Arc<dyn SnapshotFiles>,
-    markers: Option<&SkipMarkers>,
 ) -> Result<(), StopReason> {
     applier.retry_with(ApplyPause::new(runtime.clone()));
-    if let Some(markers) = markers.filter(|markers| markers.is_tracing()) {
-        let text = format!("applying is slow because it is traced; delete `{TRACE_FILE}` to stop");
-        runtime.warn(text);
-        applier.trace_with(markers.clone());
-    }
     let mut works = VecDeque::new();
-    let outcome = catch_unwind(AssertUnwindSafe(|| match markers {
-        Some(markers) if !handle_poison_entries(runtime, &mut applier, markers)? => Ok(()),
-        _ => apply_all(runtime, &mut applier, snapshots, &mut works),
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        apply_all(runtime, &mut applier, snapshots, &mut works)
     }));
     let reason = match outcome.map_err(|panic| panicked(&*panic)) {
         Ok(Ok(())) => {
             runtime.discard(works);
             return Ok(());
         }
-        Err(StopReason::Panic(text)) => match markers.zip(applier.applying()) {
-            Some((markers, entry)) => markers.record_panic(entry, &text),
+        Err(StopReason::Panic(text)) => match applier.applying() {
+            Some(index) => StopReason::Command { index, text },
             None => {
                 let text = format!("{text} (last applied entry: {})", applier.applied());
                 StopReason::Panic(text.into())
@@ -125,26 +114,6 @@ pub(super) fn apply<M: RawStateMachine>(
     }
     runtime.discard(works);
     Ok(())
-}
-
-/// Waits until the applier may run. Returns `false` if the replica stops first.
-fn handle_poison_entries<M: RawStateMachine>(
-    runtime: &Runtime<M>,
-    applier: &mut Applier<M>,
-    markers: &SkipMarkers,
-) -> Result<bool, StopReason> {
-    let mut entries = PoisonEntries::read(markers.clone())?;
-    loop {
-        let now = Duration::from_nanos(clock::monotonic());
-        match entries.poll(applier, &runtime.status.get(), now)? {
-            SkipStep::Done => return Ok(true),
-            _ if runtime.cancellation.is_cancelled() => return Ok(false),
-            SkipStep::Wait => {}
-            SkipStep::Propose(command) => runtime.push(EngineInput::Skip(command)),
-            SkipStep::Warn(text) => runtime.warn(text),
-        }
-        thread::sleep(SKIP_INTERVAL);
-    }
 }
 
 fn apply_all<M: RawStateMachine>(

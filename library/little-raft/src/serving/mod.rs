@@ -294,7 +294,6 @@ impl From<ProposeError> for Failure {
             ProposeError::TooLarge { .. }
             | ProposeError::SequenceReused { .. }
             | ProposeError::InvalidCommand(_)
-            | ProposeError::Skipped
             | ProposeError::NoSessions => Self::Rejected(text),
             _ => Self::Transient(text),
         }

@@ -12,7 +12,6 @@ use little_raft::request::ProposeOptions;
 use little_raft::storage::{Entry, EntryKind, SnapshotMeta};
 use little_raft::{Builder, Client, Context, Replica, StateMachine};
 use little_raft_engine::{Replicated, Sessions};
-use little_raft_tools::skip::skip_entry;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{Dir, outcome, short_timing, stop, until};
@@ -117,33 +116,21 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
 }
 
 #[test]
-fn panic_in_a_timer_can_be_skipped() {
+fn panic_in_a_timer_names_its_entry() {
     let dir = Dir::new("timer-panic");
     let replica = start(&dir);
-    outcome(replica.propose(Command::SetTimer { panics: true })).unwrap();
+    let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
+    let set = outcome(set).unwrap();
     let reason = until("the replica stops", || replica.status().stopped);
-    let StopReason::Command { entry, .. } = reason else {
-        panic!("{reason}")
-    };
+    assert!(
+        matches!(reason, StopReason::Command { index, .. } if index > set.index),
+        "{reason}"
+    );
     stop([replica]);
-    skip_entry(&dir.0, entry).unwrap();
 
-    // The second start restores the skipped timer from a snapshot.
-    for _ in 0..2 {
-        let replica = start(&dir);
-        for _ in 0..3 {
-            until("a command is applied", || {
-                outcome(replica.propose(Command::Add(0))).ok()
-            });
-        }
-        outcome(replica.take_snapshot()).unwrap();
-        assert_eq!(outcome(replica.stop()), Ok(()));
-    }
     let replica = start(&dir);
-    outcome(replica.propose(Command::SetTimer { panics: false })).unwrap();
-    until("the next timer fires", || {
-        (outcome(replica.read(|app| app.timer)) == Ok(None)).then_some(())
-    });
+    let again = until("the replica stops again", || replica.status().stopped);
+    assert_eq!(again, reason);
 }
 
 #[test]

@@ -9,9 +9,7 @@ use little_raft::status::State;
 use little_raft::{Builder, Replica};
 use little_raft_tools::recover::inspect_cluster;
 
-use crate::common::{
-    Dir, Journal, Watchdog, await_start, members, outcome, short_timing, stop, timing, until,
-};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     Replica::<Journal>::builder(id)
@@ -225,8 +223,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("panic");
     let members = members(1);
-    // After a restart, the replica waits ten election timeouts before it retries the command.
-    let builder = || builder(1, &members, &dir.0).timing(short_timing());
+    let builder = || builder(1, &members, &dir.0);
     let start = || {
         builder()
             .start(Journal::default)
@@ -240,11 +237,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
-    let checksum = crc32c::crc32c(b"panic");
-    let text = format!(
-        "the state machine panicked at entry 4@1:{checksum:08x}: injected panic; restart with a \
-         fixed binary, or skip the entry on each replica that stops at it"
-    );
+    let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
+                binary, or restore the cluster to a point before that entry";
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.

@@ -1,5 +1,5 @@
 //! Checks that an I/O error from a durable state machine pauses the apply thread, and never causes
-//! an entry to be skipped.
+//! an entry to be lost.
 
 use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
@@ -170,7 +170,6 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     paused(&replica);
     assert_eq!(outcome(replica.stop()), Ok(()));
     assert!(matches!(outcome(command), Err(ProposeError::Unknown(_))));
-    assert!(!dir.0.join("skips").exists());
 
     host.fault.clear();
     let replica = host.start_alone(&dir);
@@ -179,7 +178,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
 }
 
 #[test]
-fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
+fn corruption_and_failed_sync_stop_the_replica() {
     let _watchdog = Watchdog::new();
     for (operation, kind) in [
         (Operation::Apply, ErrorKind::InvalidData),
@@ -195,7 +194,6 @@ fn corruption_and_failed_sync_stop_the_replica_without_a_skip() {
             ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
             _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
         }
-        assert!(!dir.0.join("skips").exists());
     }
 }
 

@@ -77,9 +77,8 @@ fn panicking_command_stops_replica_and_fails_requests() {
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
-    let (index, term) = (status.applied + 1, status.term);
-    let text = format!("injected panic (last applied entry: {index}@{term})");
-    assert_eq!(reason, StopReason::Panic(text.into()));
+    let (index, text) = (status.applied + 1, "injected panic".into());
+    assert_eq!(reason, StopReason::Command { index, text });
     assert_eq!(
         outcome(test_cluster.at(1).propose("late".into())),
         Err(ProposeError::Stopped)

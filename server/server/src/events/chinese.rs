@@ -186,10 +186,7 @@ fn stopped(reason: &StopReason) -> String {
             "在索引 {index} 处，它的状态与多数副本的不同：成员是从不同时刻的拷贝恢复的，状态机不是确定性的，它的快照有遗漏，\
              各副本运行的版本不同，或者内存损坏；这个副本可能有别处没有的条目，所以请先保存它的数据目录，再移出它，并加入一个新的副本"
         ),
-        StopReason::Command { entry, text } => format!("它的状态机在条目 {entry} 处崩溃：{text}"),
-        StopReason::NotSkipped { entry } => {
-            format!("它应用了条目 {entry}，而组跳过了这个条目，所以它的状态与其他副本的不同；请移出它，并加入一个新的副本")
-        }
+        StopReason::Command { index, text } => format!("它的状态机在条目 {index} 处崩溃：{text}；请用修正后的程序重启，或者把集群恢复到这个条目之前"),
         StopReason::Panic(text) => format!("程序崩溃：{text}"),
         other => other.to_string(),
     }

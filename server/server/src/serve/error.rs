@@ -1,7 +1,6 @@
 //! Fatal server errors and their exit codes.
 
 use std::io;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -11,7 +10,6 @@ use crate::api::JwtError;
 use crate::config::{Address, ConfigError};
 use crate::data_dir::{self, DirError};
 use crate::port::tls::TlsError;
-use crate::skip;
 use crate::store::StoreError;
 
 /// A fatal server error.
@@ -68,16 +66,6 @@ pub enum ServeError {
     /// The replica stopped because of a failure.
     #[error("the replica stopped: {0}")]
     Stopped(StopReason),
-    /// The store panicked while applying a command.
-    #[error(
-        "the replica stopped: {reason}\nIf no release fixes this panic, skip this entry on each member that stops at it:\n  {skip}"
-    )]
-    Command {
-        /// The entry and the panic message.
-        reason: StopReason,
-        /// The command line that skips the entry.
-        skip: String,
-    },
     /// An operating system call failed.
     #[error("cannot {action}: {source}{}", open_files_hint(source))]
     System {
@@ -98,19 +86,16 @@ impl From<StartError> for ServeError {
     }
 }
 
-impl ServeError {
-    /// Converts the stop reason of the failed replica in `data_dir` to an error.
-    pub fn stopped(reason: StopReason, data_dir: &Path) -> Self {
+impl From<StopReason> for ServeError {
+    fn from(reason: StopReason) -> Self {
         match reason {
-            StopReason::Command { entry, .. } => {
-                let skip = skip::command_line(data_dir, entry);
-                Self::Command { reason, skip }
-            }
             StopReason::StartFailed { error, is_corrupt } => Self::Restart { error, is_corrupt },
             reason => Self::Stopped(reason),
         }
     }
+}
 
+impl ServeError {
     /// Returns the exit code: 2 for a usage error, 3 for corrupt data or data of another cluster,
     /// and 1 otherwise. Our systemd unit restarts the server only after exit code 1.
     pub fn exit_code(&self) -> ExitCode {

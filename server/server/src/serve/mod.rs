@@ -202,7 +202,7 @@ fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError
         Some(StopReason::RoleMismatch) => Err(ServeError::RoleMismatch {
             is_witness: config.is_witness,
         }),
-        Some(reason) => Err(ServeError::stopped(reason, &config.data_dir)),
+        Some(reason) => Err(reason.into()),
     }
 }
 

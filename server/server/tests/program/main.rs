@@ -64,7 +64,6 @@ mod rejoining;
 mod reserve;
 mod scrub;
 mod serve;
-mod skip;
 #[path = "../sorting/mod.rs"]
 mod sorting;
 mod stale_state;

@@ -127,10 +127,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         each!(self, replica => replica.delay_reads(are_delayed));
     }
 
-    pub(super) fn awaits_skip(&self) -> bool {
-        each!(self, replica => replica.awaits_skip())
-    }
-
     pub(super) fn is_reading(&self) -> bool {
         each!(self, replica => replica.is_reading())
     }
@@ -254,7 +250,6 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
         EngineInput::Scrubbed(finding) => EngineInput::Scrubbed(finding),
         EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
-        EngineInput::Skip(command) => EngineInput::Skip(command),
         EngineInput::Raft(input) => EngineInput::Raft(input),
     })
 }

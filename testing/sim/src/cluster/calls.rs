@@ -94,7 +94,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::Repairing => {
                     self.disks.is_some() || self.checks.has_lost_directory(then.incarnation.id)
                 }
-                // Simulated commands are never too large and never skipped.
+                // Simulated commands are never too large.
                 _ => false,
             };
             if !is_true {

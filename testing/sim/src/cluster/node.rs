@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use little_raft_engine::event::Observer;
 use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
 use little_raft_node::{
     Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
-    PoisonEntries, Settings, SharedStatus, Step,
+    Settings, SharedStatus, Step,
 };
 
 use super::any_replica::{AnyReplica, WitnessMachine};
@@ -25,7 +24,7 @@ use super::disk::SimDisk;
 use super::host::time;
 use super::peers::SimPeers;
 use super::probe::Probe;
-use super::replica::{Replica, Setup, skip_markers};
+use super::replica::{Replica, Setup};
 use super::world::World;
 
 /// The cluster token of all simulated replicas.
@@ -99,10 +98,10 @@ impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
         while matches!(step, Step::Continue) {
             step = node.step(&mut host);
         }
-        let Some((workers, poison, writer)) = host.2.take() else {
+        let Some((workers, writer)) = host.2.take() else {
             return Err((waiting(node), step));
         };
-        let replica = Replica::new(*node, workers, poison, self.disk, host.setup(), host.now());
+        let replica = Replica::new(*node, workers, host.setup(), host.now());
         Ok((started(Box::new(replica)), writer))
     }
 }
@@ -111,7 +110,7 @@ impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
 struct TypedHost<'h, 'w, 'a, M: RawStateMachine<Response: Debug>, N: RawStateMachine>(
     &'h SimHost<'w, 'a, M>,
     Factory<'h, N>,
-    Option<(Workers<N>, PoisonEntries, Option<MemberFileWriter>)>,
+    Option<(Workers<N>, Option<MemberFileWriter>)>,
 );
 
 impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> TypedHost<'_, '_, '_, M, N> {
@@ -170,8 +169,7 @@ impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> Host<N>
         workers: Workers<N>,
         member_file: Option<MemberFileWriter>,
     ) -> Result<(), StartError> {
-        let poison = PoisonEntries::read(skip_markers(self.0.disk)).map_err(io::Error::other);
-        self.2 = Some((workers, poison.map_err(StorageError::from)?, member_file));
+        self.2 = Some((workers, member_file));
         Ok(())
     }
 

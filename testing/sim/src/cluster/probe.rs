@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::io::{self, Read};
-use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -21,13 +20,8 @@ use super::stored::Stored;
 /// The tag of a command that is sent to another cluster. The ledger does not record it.
 pub(super) const FOREIGN_TAG: u64 = u64::MAX;
 
-/// The tag of a command that makes the state machine panic.
-pub(super) const POISON_TAG: u64 = u64::MAX - 1;
 /// A file that marks the state as diverged. It is moved and deleted together with the state.
 pub(super) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
-
-/// The payload of the panic that a poison entry causes.
-pub(super) struct Poison;
 
 pub(super) struct Probe<M> {
     machine: M,
@@ -99,9 +93,6 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         let (place, term) = (context.index, context.term);
         let (tag, length) = (command.get_u64_le(), command.get_u32_le());
         command.truncate(length as usize);
-        if tag == POISON_TAG {
-            resume_unwind(Box::new(Poison));
-        }
         if tag == FOREIGN_TAG {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
             return self.machine.apply(command, context);

@@ -3,10 +3,8 @@
 //! time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
-use std::time::Duration;
 use std::{io, mem};
 
 use bytes::Bytes;
@@ -23,17 +21,13 @@ use little_raft_engine::{
     FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, Scrubber, SnapshotJob, SnapshotLabel,
     SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
 };
-use little_raft_node::{
-    Job, Node, NodeInput, PoisonEntries, Running, SkipMarkers, SkipStep, WalStorage,
-};
+use little_raft_node::{Job, Node, NodeInput, Running, WalStorage};
 use little_raft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;
 use super::leader_tasks::RunningTasks;
-use super::lost_data::LOG_DIR;
-use super::probe::Poison;
 use super::progress::Progress;
 use crate::random::Random;
 
@@ -92,9 +86,6 @@ pub(super) struct Replica<M: RawStateMachine> {
     pub(super) files: FileWorker,
     pub(super) scrubber: Scrubber,
     applier: Applier<M>,
-    markers: SkipMarkers,
-    /// The poison entries that must be handled before the applier runs.
-    poison: Option<PoisonEntries>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
@@ -173,22 +164,13 @@ pub(super) struct StepOutput {
     /// campaign even though it had been in contact with that leader within the last election
     /// timeout.
     pub(super) deserted: Option<ReplicaId>,
-    /// Whether the replica proposed to skip a poison entry.
-    pub(super) agrees_to_skip: bool,
     /// A second coverage point.
     pub(super) noted: Option<&'static str>,
 }
 
 impl<M: RawStateMachine> Replica<M> {
     /// Takes over a node whose engine has started.
-    pub(super) fn new(
-        node: Node<M>,
-        workers: Workers<M>,
-        poison: PoisonEntries,
-        disk: &SimDisk,
-        setup: &Setup,
-        now: Now,
-    ) -> Self {
+    pub(super) fn new(node: Node<M>, workers: Workers<M>, setup: &Setup, now: Now) -> Self {
         Self {
             node,
             log: workers.log,
@@ -196,8 +178,6 @@ impl<M: RawStateMachine> Replica<M> {
             scrubber: workers.scrubber,
             applier: workers.applier,
             snapshots: workers.snapshots,
-            markers: skip_markers(disk),
-            poison: Some(poison).filter(|it| !it.is_empty()),
             chunk_bytes: setup.chunk_bytes,
             started_at: now.monotonic,
             inbox: VecDeque::new(),
@@ -263,7 +243,7 @@ impl<M: RawStateMachine> Replica<M> {
             Part::Core => self.is_woken || !self.inbox.is_empty(),
             Part::Log => !self.writes.is_empty() || self.is_full,
             Part::Store => self.is_reading() || !self.to_files.is_empty(),
-            Part::Applier => !self.to_apply.is_empty() || self.awaits_skip(),
+            Part::Applier => !self.to_apply.is_empty(),
             Part::Saver => self.saving.is_some(),
             Part::Sender => self.readers.iter().any(|(_, reader)| reader.next.is_some()),
         }
@@ -281,11 +261,6 @@ impl<M: RawStateMachine> Replica<M> {
                 self.late_reads.insert(to, read);
             }
         }
-    }
-
-    /// Returns whether the applier is waiting for a decision about a poison entry.
-    pub(super) fn awaits_skip(&self) -> bool {
-        self.poison.is_some()
     }
 
     /// Returns whether a log read is in progress.
@@ -311,7 +286,6 @@ impl<M: RawStateMachine> Replica<M> {
                     return Ok(self.run_store(work));
                 }
             }
-            Part::Applier if self.awaits_skip() => return self.poll_poison(now),
             Part::Applier => self.run_applier(random)?,
             Part::Saver => self.run_saver(),
             Part::Sender => self.read_pieces(),
@@ -469,35 +443,11 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    fn poll_poison(&mut self, now: Now) -> Result<StepOutput, StopReason> {
-        let (status, now) = (
-            self.node.status().get(),
-            Duration::from_nanos(now.monotonic),
-        );
-        let poison = self.poison.as_mut().expect("a poison entry should exist");
-        let mut output = StepOutput::default();
-        match poison.poll(&mut self.applier, &status, now)? {
-            SkipStep::Done => self.poison = None,
-            SkipStep::Wait | SkipStep::Warn(_) => {}
-            SkipStep::Propose(command) => {
-                output.agrees_to_skip = true;
-                self.give(EngineInput::Skip(command));
-            }
-        }
-        Ok(output)
-    }
-
     fn run_applier(&mut self, random: &mut Random) -> Result<(), StopReason> {
         let Some(work) = self.to_apply.pop_front() else {
             return Ok(());
         };
-        let run = || self.applier.run_until(work, &mut || random.chance(50));
-        let done = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
-            match self.applier.applying().filter(|_| panic.is::<Poison>()) {
-                Some(entry) => Err(self.markers.record_panic(entry, "poison")),
-                None => resume_unwind(panic),
-            }
-        })?;
+        let done = self.applier.run_until(work, &mut || random.chance(50))?;
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
@@ -581,11 +531,6 @@ impl<M: RawStateMachine> Replica<M> {
         // Prevent the state machine from writing when it is dropped.
         disk.fail_after(0, Failure::Power);
     }
-}
-
-/// Returns the skip markers on this disk.
-pub(super) fn skip_markers(disk: &SimDisk) -> SkipMarkers {
-    SkipMarkers::on(Arc::new(disk.clone()), LOG_DIR.as_ref())
 }
 
 /// Returns the coverage point for a snapshot transfer that starts or resumes at `length`.

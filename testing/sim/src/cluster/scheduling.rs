@@ -62,11 +62,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else {
             slow * MILLI
         };
-        let apply_max = if running.awaits_skip() {
-            40 * MILLI
-        } else {
-            slow * 200 * MICRO
-        };
+        let apply_max = slow * 200 * MICRO;
         let mut todo = Vec::new();
         for (part, most) in [
             (Part::Core, 30 * MICRO),
@@ -162,9 +158,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if part == Part::Core {
             self.observe_volume(id);
         }
-        if output.agrees_to_skip {
-            self.note_agreement(id);
-        }
         self.pause_in_round(id, &output.messages);
         self.send_from(id, output.messages);
         output
@@ -225,7 +218,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn failed(&mut self, id: u64, reason: &StopReason) {
         match reason {
             _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
-            StopReason::Command { entry, .. } => return self.stop_at_poison(id, *entry),
             StopReason::Diverged { .. } => self.note_divergence(id),
             _ => {}
         }

@@ -99,8 +99,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if is_injected {
             self.log_event(format!("{fault:?} at {id}"));
             self.reach(fault.name());
-            let volume = self.volume(id);
-            (volume.is_known_diverged, volume.has_agreed) = (false, false);
+            self.volume(id).is_known_diverged = false;
             let after = self.random.between(MILLI, self.environment.down_max);
             self.at(after, SimEvent::Start(id));
         }

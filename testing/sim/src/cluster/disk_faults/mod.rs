@@ -12,14 +12,12 @@ mod ending;
 mod faults;
 mod invariants;
 mod layout;
-mod poison;
 mod restore;
 mod volume;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use little_raft::error::EntryId;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::{InstanceId, Raft};
 
@@ -39,7 +37,6 @@ pub(super) const REACHED: &[&str] = &[
     "cluster recovered and grown again",
     "cluster restored from a backup",
     "cluster with a witness",
-    "poison entry skipped",
     "divergence detected",
     "diverged member restarted during its repair",
     "disk faults on several members at once",
@@ -83,8 +80,6 @@ pub(super) struct Disks {
     unmounted: Vec<(Volume, SimDisk)>,
     /// The files of a state machine from another cluster, created on first use.
     foreign_state: Option<SimDisk>,
-    /// The poison entry, once a replica has failed to apply it.
-    poison: Option<EntryId>,
     watch: CommitWatch,
 }
 
@@ -96,7 +91,6 @@ impl Disks {
             mounted: BTreeMap::new(),
             unmounted: Vec::new(),
             foreign_state: None,
-            poison: None,
             watch: CommitWatch::default(),
         }
     }
@@ -130,9 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.run_leader_tasks();
         self.build_cluster()?;
         let end = self.now + fault_nanos;
-        if self.random.chance(150) {
-            self.run_poison_episode()?;
-        } else if self.disks().layout.is_grown_to_five() {
+        if self.disks().layout.is_grown_to_five() {
             self.run_duplicate_episode()?;
         }
         while self.now < end {

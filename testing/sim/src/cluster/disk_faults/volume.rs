@@ -40,8 +40,6 @@ pub(super) struct Volume {
     pub(super) needs_operator: bool,
     /// Whether a repair has recorded that the state has diverged, and no fault has occurred since.
     pub(super) is_known_diverged: bool,
-    /// Whether the member has proposed to skip the poison entry, and no fault has occurred since.
-    pub(super) has_agreed: bool,
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
