@@ -9,7 +9,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use little_raft::error::{ReadError, StopReason};
+use little_raft::error::StopReason;
 use little_raft::request::Leadership;
 use little_raft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -139,29 +139,6 @@ async fn check_health(
     Ok(())
 }
 
-/// Prints the size of the registry, and then every command that is committed after that.
-async fn audit(replica: &Replica<Registry>) -> Result<(), ReadError> {
-    loop {
-        let size = match replica.read_stale(|registry| registry.services.len()).await {
-            Err(ReadError::Repairing) => {
-                sleep(Duration::from_secs(1)).await;
-                continue;
-            }
-            size => size?,
-        };
-        println!("audit: {} services at index {}", size.value, size.applied);
-        let mut subscription = replica.subscribe(size.applied + 1);
-        loop {
-            match subscription.recv().await {
-                Ok(item) => println!("audit: {} {:?}", item.index, item.command),
-                // This task lags beyond the retained log, so it restarts from the current state.
-                Err(ReadError::Compacted { .. }) => break,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-}
-
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
@@ -188,11 +165,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(format!("127.0.0.1:{}", 8000 + id)).await?;
     println!("replica {id} serves http://{}", listener.local_addr()?);
 
-    // `monitor` and `audit` end if the replica stops, for example because its disk has failed.
+    // `monitor` ends if the replica stops, for example because its disk has failed.
     let result: Result<(), Box<dyn Error>> = tokio::select! {
         result = axum::serve(listener, routes) => result.map_err(Into::into),
         result = monitor(&replica) => result.map_err(Into::into),
-        result = audit(&replica) => result.map_err(Into::into),
         result = tokio::signal::ctrl_c() => result.map_err(Into::into),
     };
     // Transfers leadership first, and returns the cause if the replica has failed.

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -87,34 +87,6 @@ pub fn set_replica_thread(is_replica_thread: bool) {
 /// Returns whether the current thread belongs to a replica.
 pub(crate) fn is_replica_thread() -> bool {
     IS_REPLICA_THREAD.get()
-}
-
-/// Runs a future to completion on the current thread.
-///
-/// # Panics
-///
-/// Panics on a replica's own threads, where it could deadlock.
-pub fn block_on<F: Future>(future: F) -> F::Output {
-    struct Unpark(Thread);
-
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-
-    assert!(
-        !is_replica_thread(),
-        "cannot wait for a replica inside a state machine or a read closure"
-    );
-    let waker = Arc::new(Unpark(thread::current())).into();
-    let mut future = std::pin::pin!(future);
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => thread::park(),
-        }
-    }
 }
 
 impl<T, E> Future for Pending<T, E> {

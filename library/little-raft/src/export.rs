@@ -5,7 +5,7 @@ use std::io;
 
 use little_raft_core::{Entry, LogId};
 use little_raft_engine::FullSnapshot;
-use little_raft_engine::error::ReadError;
+use little_raft_engine::error::{ReadError, StorageError};
 use little_raft_engine::pending::Pending;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
 
@@ -46,7 +46,14 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if the first entry has been compacted, the log cannot be read, or the
     /// replica has stopped.
     pub fn export_entries(&self, first: u64, max_bytes: usize) -> Pending<Vec<Entry>, ReadError> {
-        self.runtime()
-            .applied_entries(first, max_bytes, |_, entries| entries)
+        let status = self.runtime().status.clone();
+        self.runtime().export(move |applier| {
+            // Beyond the durable index, the storage may still hold entries that have been replaced.
+            let entries = applier.applied_entries(first, status.get().durable, max_bytes);
+            entries.map_err(|error| match error {
+                StorageError::Compacted(_) => ReadError::Compacted { index: first },
+                error => ReadError::Storage(error),
+            })
+        })
     }
 }

@@ -46,7 +46,6 @@
 //! | Task | API |
 //! |---|---|
 //! | Run a task only on the leader | [`Replica::leadership`] |
-//! | Follow the committed commands | [`Replica::subscribe`] |
 //! | Set a timer | [`StateMachine::next_deadline`] |
 //! | Retry after an unknown outcome | [`request::Session`] |
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
@@ -58,8 +57,8 @@
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
 //!
-//! For a complete HTTP service with timers, a leader-only task, a subscription and a rolling
-//! upgrade, see the tutorial in the repository at `docs/tutorials/service.md`.
+//! For a complete HTTP service with timers, a leader-only task and a rolling upgrade, see the
+//! tutorial in the repository at `docs/tutorials/service.md`.
 //!
 //! # Cargo features
 //!
@@ -104,7 +103,6 @@ mod partition;
 mod replica;
 mod runtime;
 mod serving;
-mod subscription;
 mod transfer;
 mod transport;
 mod witness;

@@ -24,8 +24,8 @@ pub struct Options {
     /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
     pub snapshot_rate: Option<u64>,
 
-    /// The number of applied entries that the log retains for lagging replicas and subscribers,
-    /// subject to [`retained_bytes`](Self::retained_bytes).
+    /// The number of applied entries that the log retains for lagging replicas, subject to
+    /// [`retained_bytes`](Self::retained_bytes).
     ///
     /// If neither option is set, a replica with an in-memory state machine retains the log back to
     /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64

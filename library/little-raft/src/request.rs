@@ -5,4 +5,3 @@ pub use little_raft_engine::session::{RequestId, Session};
 
 pub use crate::leadership::Leadership;
 pub use crate::replica::StaleRead;
-pub use crate::subscription::{CommittedCommand, Subscription};

@@ -87,8 +87,7 @@ pub enum ReadError {
     Repairing,
     /// The log no longer contains the entry.
     #[error(
-        "entry {index} is no longer in the log; read the current state, then resume after the \
-         applied index of that read"
+        "entry {index} is no longer in the log; export a snapshot, then resume after its position"
     )]
     Compacted {
         /// The index that was requested.

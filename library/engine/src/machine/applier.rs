@@ -420,11 +420,6 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Returns whether the entry at `index` is a session command that is known to be rejected.
-    pub fn has_rejected(&self, index: u64) -> bool {
-        self.state.rejected.contains(&index)
-    }
-
     /// Returns a view of the applied state.
     pub fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         self.take_view(|| self.state.snapshot())

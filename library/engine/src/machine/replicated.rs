@@ -1,7 +1,6 @@
 //! The state that entries modify identically on every replica: the state machine and the library's
 //! own metadata.
 
-use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,9 +18,6 @@ use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::RequestId;
 use crate::snapshots::stream::{self, FullSnapshot};
-
-/// The maximum number of rejected session commands that are tracked for subscribers.
-const REJECTED_MAX: usize = 1 << 16;
 
 /// The replicated state.
 pub struct Replicated<M> {
@@ -43,9 +39,6 @@ pub struct Replicated<M> {
     /// The index of the entry that is being applied.
     pub(super) applying: Option<u64>,
     pub(super) retry: Retry,
-    /// The log indices of the most recently rejected session commands. Only rejections since
-    /// startup are included.
-    pub(super) rejected: BTreeSet<u64>,
 }
 
 impl<M: RawStateMachine> Replicated<M> {
@@ -63,7 +56,6 @@ impl<M: RawStateMachine> Replicated<M> {
             has_uncommitted: false,
             applying: None,
             retry: Retry::default(),
-            rejected: BTreeSet::new(),
         }
     }
 
@@ -368,13 +360,7 @@ impl<M: RawStateMachine> Replicated<M> {
         let (position, checksum) = (entry.position, crc32c::crc32c(payload));
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
         match self.sessions.attempt(position.index, request_id, checksum) {
-            Err(error) => {
-                self.rejected.insert(position.index);
-                if self.rejected.len() > REJECTED_MAX {
-                    self.rejected.pop_first();
-                }
-                Ok(Err(error))
-            }
+            Err(error) => Ok(Err(error)),
             Ok(Some(kept)) => {
                 let decode = |kept| read_only("decode", || (codec.decode)(&kept)).ok()?.ok();
                 let response = kept.and_then(decode);

@@ -24,7 +24,6 @@
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod background;
-mod feed;
 mod idle;
 mod network;
 mod pause;
@@ -39,8 +38,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, ReplicaId};
-use little_raft_engine::error::{ReadError, StartError, StopReason, StorageError};
+use little_raft_core::ReplicaId;
+use little_raft_engine::error::{ReadError, StartError, StopReason};
 use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
@@ -48,8 +47,6 @@ use little_raft_node::pool::Pool;
 use little_raft_node::{Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus};
 
 pub(crate) use self::background::Background;
-pub(crate) use self::feed::Entries;
-use self::feed::Feed;
 use self::idle::INVITATIONS;
 pub(crate) use self::idle::{Invitation, Invitations};
 use self::pause::Blocked;
@@ -102,7 +99,6 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     /// What an idle replica waits for. It is closed once an engine starts.
     invitations: Queue<Invitation>,
     blocked: Mutex<Blocked>,
-    pub(crate) feed: Feed,
     /// The transport, which the driver owns.
     cluster: OnceLock<Weak<dyn Cluster>>,
     pub(crate) status: Arc<SharedStatus>,
@@ -131,7 +127,6 @@ impl<M: RawStateMachine> Runtime<M> {
             apply: Queue::new(EXTERNAL_LIMITS),
             invitations: Queue::new(INVITATIONS),
             blocked: Mutex::default(),
-            feed: Feed::new(),
             cluster: OnceLock::new(),
             status: Arc::new(status),
             downloads: Mutex::default(),
@@ -233,27 +228,6 @@ impl<M: RawStateMachine> Runtime<M> {
         queue.offer(item, bytes).map_err(|rejected| match rejected {
             Rejected::Full(item) => (item, Unavailable::Busy),
             Rejected::Closed(item) => (item, self.status.unavailable()),
-        })
-    }
-
-    /// Reads applied entries starting at `first`, and maps them with `select`. The list is empty if
-    /// the entry at `first` has not been applied yet.
-    pub(crate) fn applied_entries<T: Send + 'static>(
-        &self,
-        first: u64,
-        max_bytes: usize,
-        select: fn(&Applier<M>, Vec<Entry>) -> T,
-    ) -> Pending<T, ReadError> {
-        let status = self.status.clone();
-        self.export(move |applier| {
-            // Beyond the durable index, the storage may still hold entries that have been replaced.
-            let durable = status.get().durable;
-            let entries = applier.applied_entries(first, durable, max_bytes);
-            match entries {
-                Ok(entries) => Ok(select(applier, entries)),
-                Err(StorageError::Compacted(_)) => Err(ReadError::Compacted { index: first }),
-                Err(error) => Err(ReadError::Storage(error)),
-            }
         })
     }
 

@@ -304,14 +304,21 @@ fn dropped_client_closes_its_session() {
     let replica = cluster.running().next().unwrap();
     let client = Client::<Journal>::new([cluster.address(1)]);
     outcome(client.propose("a".into())).unwrap();
-    let options = ProposeOptions::new().request_id(
-        replica
-            .subscribe(1)
-            .blocking_recv()
-            .unwrap()
-            .request_id
-            .unwrap(),
-    );
+    let request_id = until("the command is exported", || {
+        let entries = outcome(replica.export_entries(1, usize::MAX)).unwrap();
+        let mut sessions = entries
+            .into_iter()
+            .filter(|it| it.kind == little_raft_core::EntryKind::Session);
+        sessions.find_map(
+            |entry| match little_raft_core::Codec::from_bytes(entry.payload) {
+                Ok(little_raft_engine::SessionCommand::RequestId(request_id, _)) => {
+                    Some(request_id)
+                }
+                _ => None,
+            },
+        )
+    });
+    let options = ProposeOptions::new().request_id(request_id);
     let retry = || outcome(replica.propose_with("a".into(), options));
     assert_eq!(retry().map(|it| it.response), Ok(1));
     drop(client);

@@ -588,19 +588,6 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
 }
 
 #[test]
-fn subscription_waits_during_a_repair() {
-    let three = Three::new("supervisor-subscription-waits");
-    three.begin_blocked_repair();
-    let mut subscription = three.third().subscribe(1);
-    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-    assert!(
-        std::pin::pin!(subscription.recv())
-            .poll(&mut context)
-            .is_pending()
-    );
-}
-
-#[test]
 fn diverged_state_never_runs_again() {
     let mut three = Three::with("supervisor-diverged-source", |id, builder| {
         let builder =

@@ -1,4 +1,4 @@
-//! Reads and subscribers must not starve writes.
+//! Reads must not starve writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,35 +57,4 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
     println!("successful reads used {share:.3} of the capacity");
     assert!(share >= 0.9, "{share}");
     assert_eq!(writes.into_iter().find_map(|it| outcome(it).err()), None);
-}
-
-/// The CPU time of the apply thread does not depend on the load of the host.
-#[cfg(target_os = "linux")]
-#[test]
-fn subscribers_cost_the_apply_thread_almost_nothing() {
-    const WRITES: u64 = 50;
-    let cluster = TestCluster::stable(1);
-    let replica = cluster.at(cluster.leader());
-    let cpu_millis = || {
-        let read = replica.read(|_| std::fs::read_to_string("/proc/thread-self/stat").unwrap());
-        let stat = outcome(read).unwrap();
-        let ticks = stat.split(' ').skip(13).take(2);
-        ticks.map(|it| 10 * it.parse::<u64>().unwrap()).sum::<u64>()
-    };
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (received, receipts) = channel();
-    for _ in 0..1_000 {
-        let (mut subscription, received) = (replica.subscribe(1), received.clone());
-        runtime.spawn(async move {
-            while subscription.recv().await.is_ok() && received.send(()).is_ok() {}
-        });
-    }
-    let before = cpu_millis();
-    for _ in 0..WRITES {
-        outcome(replica.propose("a".into())).unwrap();
-        (0..1_000).for_each(|_| receipts.recv_timeout(crate::common::TIMEOUT).unwrap());
-    }
-    let used = cpu_millis() - before;
-    println!("the apply thread used {used} ms for {WRITES} writes");
-    assert!(used <= 2 * WRITES, "{used} ms");
 }
