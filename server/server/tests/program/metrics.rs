@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::bound;
 use crate::common::skipped::skipped;
 use crate::common::{Server, free_url, http};
-use crate::ctl::soon;
+use crate::ctl::{soon, until};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -165,6 +165,22 @@ fn write_and_its_fsync_are_counted_and_timed() {
         http(address, "/v3/kv/range").starts_with("HTTP/1.1 404"),
         "the metrics port should not serve the API"
     );
+}
+
+#[test]
+fn leader_times_round_trips() {
+    let servers = Server::three();
+    bound::block_on(async {
+        for server in &servers {
+            serves(server).await;
+        }
+    });
+    let is_counted = |line: &str| {
+        line.starts_with("etcd_network_peer_round_trip_time_seconds_count") && !line.ends_with(" 0")
+    };
+    until("a round trip in the metrics", || {
+        (servers.iter()).any(|server| page(server).lines().any(is_counted))
+    });
 }
 
 /// etcd's standard alert fires when the total size exceeds 95% of the quota.
