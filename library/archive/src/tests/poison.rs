@@ -64,6 +64,7 @@ fn newest_archived_state_precedes_a_poison_entry() {
     replica.propose("before".into()).wait().unwrap();
     until("a flush", || archiver.flush(Duration::from_secs(1)));
     replica.propose(POISON.into()).wait().unwrap_err();
+    until("the replica to stop", || replica.status().stopped.is_some());
     archiver.stop();
     let stopped = replica.stop().wait();
     assert!(

@@ -66,23 +66,17 @@ fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
 #[test]
 fn corrected_binary_continues_a_stopped_cluster() {
     let cluster = TestCluster::new("cluster", 3);
-    let mut replicas = [1, 2, 3].map(|id| cluster.start(id, false));
+    let replicas = [1, 2, 3].map(|id| cluster.start(id, false));
     assert_eq!(outcome(replicas[0].propose("before".into())), Ok(1));
     drop(replicas[0].propose("panic".into()));
 
-    // Restart stopped replicas as a service manager would, because the leader may stop before its
-    // followers learn that the entry is committed.
-    let mut indices = [None; 3];
-    until("all replicas have panicked", || {
-        for (replica, index) in replicas.iter_mut().zip(&mut indices) {
-            if replica.status().stopped.is_some() {
-                *index = Some(poison_index(replica));
-                *replica = cluster.start(replica.id().0, false);
-            }
-        }
-        indices.iter().all(Option::is_some).then_some(())
+    // The last replica may lose its quorum before it learns that the entry is committed.
+    let stopped = until("a majority has stopped", || {
+        let stopped = Vec::from_iter(replicas.iter().filter(|it| it.status().stopped.is_some()));
+        (stopped.len() >= 2).then_some(stopped)
     });
-    assert_eq!(indices, [indices[0]; 3]);
+    let index = poison_index(stopped[0]);
+    assert_eq!(poison_index(stopped[1]), index);
     stop(replicas);
 
     let replicas = [1, 2, 3].map(|id| cluster.start(id, true));
@@ -92,7 +86,7 @@ fn corrected_binary_continues_a_stopped_cluster() {
         assert_eq!(commands.unwrap(), ["before", "panic", "after"]);
     }
     let entries = until("the entry is exported", || {
-        let entries = outcome(replicas[0].export_entries(indices[0]?, 1)).unwrap();
+        let entries = outcome(replicas[0].export_entries(index, 1)).unwrap();
         Some(entries).filter(|entries| !entries.is_empty())
     });
     assert_eq!(entries[0].payload, "panic");
