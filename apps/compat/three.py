@@ -28,11 +28,24 @@ def address(port, replica):
     return f"{replica}=127.0.0.1:{port + 1000 + replica}"
 
 
+def admin_address(port, replica):
+    return f"127.0.0.1:{port + 2000 + replica}"
+
+
+def token_file(directory):
+    """Returns the file with the cluster's admin token, which is created on first use."""
+    path = pathlib.Path(directory, "admin-token")
+    if not path.exists():
+        path.write_text(os.urandom(16).hex())
+    return str(path)
+
+
 def serve(app, port, directory, replica, members, *options):
     """Starts one replica that serves clients on `port + replica` and exits with the test."""
     command = [f"target/{PROFILE}/{app}", "serve", "--with-parent", "--id", str(replica)]
     command += ["--members", ",".join(address(port, member) for member in members)]
     command += ["--listen", f"127.0.0.1:{port + replica}", "--data-dir", f"{directory}/{replica}"]
+    command += ["--listen-admin", admin_address(port, replica), "--admin-token-file", token_file(directory)]
     return subprocess.Popen([*command, *options], stdin=subprocess.PIPE)
 
 
@@ -41,7 +54,8 @@ def replace(app, port, directory, old, new):
     first, own = (address(port, replica).partition("=")[2] for replica in [1, new])
 
     def member(*arguments):
-        return subprocess.check_output([f"target/{PROFILE}/{app}", "member", *arguments, "--endpoints", first], text=True)
+        target = ["--endpoints", admin_address(port, 1), "--admin-token-file", token_file(directory)]
+        return subprocess.check_output([f"target/{PROFILE}/{app}", "member", *arguments, *target], text=True)
 
     member("replace", str(old), address(port, new))
     process = serve(app, port, directory, new, [new], "--join", first, "--peer-address", own)

@@ -44,6 +44,7 @@ fn bind_flags(command: Command) -> Command {
 }
 
 fn is_connection_flag(arg: &Arg) -> bool {
-    arg.get_long()
-        .is_some_and(|flag| flag == "endpoints" || flag.starts_with("peer-"))
+    arg.get_long().is_some_and(|flag| {
+        matches!(flag, "endpoints" | "admin-token-file") || flag.starts_with("peer-")
+    })
 }

@@ -2,6 +2,7 @@
 //! administrative commands and a local three-replica demo cluster.
 
 mod admin;
+mod announce;
 mod archive;
 mod demo;
 mod disconnect;
@@ -22,6 +23,7 @@ pub mod shutdown;
 mod status;
 mod throttle;
 mod tls;
+mod tokens;
 mod web;
 
 use std::error::Error;
@@ -30,7 +32,8 @@ use std::time::{Duration, SystemTime};
 
 use little_raft::request::ProposeOptions;
 
-pub use admin::{AdminCommand, Recoverable, Target};
+pub use admin::{AdminClient, AdminCommand, AdminEndpoint, AdminError, Recoverable, Target};
+pub use announce::{announce_port, announced_address};
 pub use archive::{ArchiveHandle, init_logging};
 pub use demo::DemoOptions;
 pub use disk::{DiskFull, DiskSpace, propose};
@@ -47,6 +50,7 @@ pub use restore::RestoreOptions;
 pub use status::StatusChanges;
 pub use throttle::LogThrottle;
 pub use tls::{Acceptor, Connector, Io, TlsError};
+pub use tokens::read_tokens;
 pub use web::WebOptions;
 
 /// The timeout for a proposal, after which its outcome is reported as unknown.

@@ -9,6 +9,7 @@ use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
 use little_raft_archive::args::WriteArgs;
 
+use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
 use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::metrics::Metrics;
@@ -55,6 +56,9 @@ pub struct ReplicaOptions {
     /// Exit when standard input is closed
     #[arg(long, hide = true)]
     pub with_parent: bool,
+    /// Options for administrative commands
+    #[command(flatten)]
+    pub admin: AdminOptions,
     /// TLS options for clients
     #[command(flatten)]
     pub tls: ClientTlsOptions,

@@ -23,8 +23,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions, bind,
+    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, ReplicaOptions,
+    RestoreOptions, bind,
 };
+use axum::Router;
 use clap::Parser;
 use mimalloc::MiMalloc;
 
@@ -85,8 +87,12 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         Some(address) => Some(Port::new(bind(address).await?)?),
         None => None,
     };
+    let admin = AdminEndpoint::bind(&options.replica).await?;
     let service = Service::start(&options.replica, options.max_job_size)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    if let Some(admin) = admin {
+        admin.serve(&service.replica, Router::new());
+    }
     if let Some(port) = metrics_port {
         tokio::spawn(metrics::serve(port, Arc::clone(&service)));
     }

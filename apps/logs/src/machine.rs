@@ -49,7 +49,7 @@ impl Command {
 }
 
 /// The result of a [`Command`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PushResult {
     /// The number of lines that were added.
     pub lines: u64,
@@ -132,15 +132,6 @@ impl RawStateMachine for Machine {
     /// Commands are kept as serialized [`Command`] values. Decoding a command of up to 16 MiB
     /// allocates every line in it, which is too expensive to repeat for each proposal.
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
-    /// The `policy` subcommand receives its response from another process.
-    const RESPONSE_ENCODING: Option<Encoding<PushResult>> = Some(Encoding {
-        encode: |result| {
-            postcard::to_stdvec(result)
-                .map(Into::into)
-                .map_err(io::Error::other)
-        },
-        decode: |bytes| postcard::from_bytes(bytes).map_err(io::Error::other),
-    });
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<PushResult> {
         let now = unix_nanos(context.time);

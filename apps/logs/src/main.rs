@@ -52,8 +52,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, ArchiveCommand, Connector, DemoOptions, Metrics, Port, ReplicaOptions,
-    RestoreOptions, WebOptions, bind,
+    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, Connector, DemoOptions, Metrics, Port,
+    ReplicaOptions, RestoreOptions, WebOptions, bind,
 };
 use axum::Router;
 use axum::http::HeaderValue;
@@ -61,6 +61,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{any, get, post};
 use clap::Parser;
 use mimalloc::MiMalloc;
+use tokio::task::block_in_place;
 
 use crate::logs::PolicyChange;
 use crate::machine::Machine;
@@ -165,7 +166,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             .await?;
         }
         Options::Policy(options) => options.run().await?,
-        Options::Admin(command) => command.run::<Machine>()?,
+        Options::Admin(command) => block_in_place(|| command.run::<Machine>())?,
         Options::Archive(command) => command.run::<Machine>()?,
         Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
@@ -197,8 +198,12 @@ async fn serve(
     let listener = bind(&options.listen).await?;
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
+    let admin = AdminEndpoint::bind(options).await?;
     let service = Service::start(options, flags)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    if let Some(admin) = admin {
+        admin.serve(&service.replica, policy::routes(&service.replica));
+    }
     let has_auth = users.is_some();
     let server = Server {
         is_relp_local: has_auth,

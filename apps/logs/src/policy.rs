@@ -2,9 +2,13 @@
 
 use std::error::Error;
 
-use apps_common::Target;
+use apps_common::{AdminError, Target, propose_options};
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Json, Router};
+use little_raft::Replica;
 
-use crate::logs::{HOUR, PolicyChange};
+use crate::logs::{HOUR, Policy, PolicyChange};
 use crate::machine::{Command, Machine};
 
 /// The flags that set the retention.
@@ -48,10 +52,25 @@ impl PolicyOptions {
     /// # Errors
     /// Returns an error if the cluster is unavailable.
     pub async fn run(&self) -> Result<(), Box<dyn Error>> {
-        let command = Command::SetPolicy(self.retention.change(self.require_auth));
-        let client = self.target.client::<Machine>()?;
-        let policy = client.propose(command.to_bytes().into()).await?.policy;
+        let change = self.retention.change(self.require_auth);
+        let client = self.target.connect().await?;
+        let policy: Policy = client.post("/policy", &change).await?;
         println!("{policy}");
         Ok(())
     }
+}
+
+/// Returns the route that serves the subcommand on the admin endpoint.
+pub fn routes(replica: &Replica<Machine>) -> Router {
+    let routes = Router::new().route("/policy", post(change));
+    routes.with_state(replica.clone())
+}
+
+async fn change(
+    State(replica): State<Replica<Machine>>,
+    Json(change): Json<PolicyChange>,
+) -> Result<Json<Policy>, AdminError> {
+    let command = Command::SetPolicy(change).to_bytes().into();
+    let committed = replica.propose_with(command, propose_options()).await?;
+    Ok(Json(committed.response.policy))
 }

@@ -13,14 +13,15 @@ mod statements;
 mod sync;
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, ReplicaOptions, RestoreOptions,
-    WebOptions, bind,
+    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, ReplicaOptions,
+    RestoreOptions, WebOptions, bind, read_tokens,
 };
+use axum::Router;
 use clap::Parser;
 use tokio::runtime;
 
@@ -116,8 +117,12 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // Creating the port raises the open file limit. This must happen before the service starts,
     // because the limit determines how many databases stay open.
     let port = Port::new(listener)?;
+    let admin = AdminEndpoint::bind(&options.replica).await?;
     let service = Service::start(&options.replica)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    if let Some(admin) = admin {
+        admin.serve(&service.replica, Router::new());
+    }
     let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(
@@ -138,16 +143,4 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         served = connections::serve(port, tls, pages) => served,
         error = policy::missing_token(api) => Err(error.into()),
     }
-}
-
-fn read_tokens(path: &Path) -> Result<Vec<String>, String> {
-    let shown = path.display();
-    let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| format!("cannot read {shown}: {error}"))?;
-    let tokens = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let tokens = Vec::from_iter(tokens.map(str::to_owned));
-    if tokens.is_empty() {
-        return Err(format!("{shown} contains no token"));
-    }
-    Ok(tokens)
 }

@@ -221,7 +221,7 @@ def reject_unauthenticated():
     shell("openssl req -x509 -newkey ed25519 -nodes -subj /CN=other -addext basicConstraints=CA:FALSE -keyout other.key -out other.pem")
     untrusted = "--peer-cert-file other.pem --peer-key-file other.key --peer-trusted-ca-file ca.pem"
     for flags in ["", untrusted]:
-        remove = subprocess.run(f"{NAME} member remove 5 --endpoints 10.0.0.3:7000 {flags}".split(), capture_output=True, text=True)
+        remove = subprocess.run(f"{NAME} member remove 5 --endpoints 10.0.0.3:7100 {flags}".split(), capture_output=True, text=True)
         assert remove.returncode == 1 and "cannot reach a replica" in remove.stderr, remove
         join = f"{NAME} serve --id 9 --data-dir other-{len(flags)} --listen 127.0.0.1:0 --peer-address 10.0.0.9:7000 --join 10.0.0.3:7000"
         peer = subprocess.run(f"{join} {flags}".split(), capture_output=True, text=True, timeout=2 * TIMEOUT)

@@ -2,11 +2,11 @@
 
 use std::error::Error;
 
-use little_raft::cluster::{Member, MemberChange, Role};
+use little_raft::cluster::{Member, ReplicaId, Role};
 
+use super::endpoint::Change;
 use super::status::{print_table, role};
-use super::target::Target;
-use crate::REQUEST_TIMEOUT;
+use super::target::{AdminClient, Target};
 use crate::layout::member;
 
 /// The subcommands of `member`.
@@ -43,19 +43,18 @@ pub struct AddOptions {
 }
 
 impl MemberCommand {
-    pub(super) fn run(&self) -> Result<(), Box<dyn Error>> {
+    pub(super) async fn run(&self) -> Result<(), Box<dyn Error>> {
         match self {
-            Self::List(target) => list(target),
-            Self::Add(new) => add(new, None),
-            Self::Remove { id, target } => remove(target, *id),
-            Self::Replace { old, new } => add(new, Some(*old)),
+            Self::List(target) => list(target).await,
+            Self::Add(new) => add(new, None).await,
+            Self::Remove { id, target } => remove(target, *id).await,
+            Self::Replace { old, new } => add(new, Some(*old)).await,
         }
     }
 }
 
-fn list(target: &Target) -> Result<(), Box<dyn Error>> {
-    let (client, _) = target.connect()?;
-    let members = client.members().wait()?.members;
+async fn list(target: &Target) -> Result<(), Box<dyn Error>> {
+    let members = target.connect().await?.current_report().await?.members;
     let row = |member: &Member| {
         [
             member.id.0.to_string(),
@@ -67,15 +66,17 @@ fn list(target: &Target) -> Result<(), Box<dyn Error>> {
     Ok(print_table(["ID", "ADDRESS", "ROLE"], rows)?)
 }
 
-fn add(options: &AddOptions, replaces: Option<u64>) -> Result<(), Box<dyn Error>> {
-    let (id, address) = &options.new;
+async fn add(options: &AddOptions, replaces: Option<u64>) -> Result<(), Box<dyn Error>> {
+    let (id, address) = options.new.clone();
     let change = match replaces {
-        Some(old) => MemberChange::new().replace(old, *id, address),
-        None => MemberChange::new().add(*id, address),
+        Some(old) => Change::Replace { old, id, address },
+        None => Change::Add { id, address },
     };
-    let mut voters = commit(&options.target, change)?;
+    let client = options.target.connect().await?;
+    let mut voters: Vec<Member> = client.post("/members", &change).await?;
     voters.retain(|member| member.role == Some(Role::Voter));
     let join = Vec::from_iter(voters.into_iter().map(|member| member.address)).join(",");
+    let address = &options.new.1;
     println!("added replica {id}; start it with an empty data directory and these flags:");
     println!("  --id {id} --peer-address {address} --join {join}");
     if let Some(old) = replaces {
@@ -84,14 +85,28 @@ fn add(options: &AddOptions, replaces: Option<u64>) -> Result<(), Box<dyn Error>
     Ok(())
 }
 
-fn remove(target: &Target, id: u64) -> Result<(), Box<dyn Error>> {
-    commit(target, MemberChange::new().remove(id))?;
+async fn remove(target: &Target, id: u64) -> Result<(), Box<dyn Error>> {
+    let client = avoid(target.connect().await?, ReplicaId(id)).await;
+    let _: Vec<Member> = client.post("/members", &Change::Remove { id }).await?;
     println!("removed replica {id}");
     Ok(())
 }
 
-fn commit(target: &Target, change: MemberChange) -> Result<Vec<Member>, Box<dyn Error>> {
-    let (client, _) = target.connect()?;
-    let change = change.no_wait_for_promotion().timeout(REQUEST_TIMEOUT);
-    Ok(client.change_members(change).wait()?.members)
+/// Switches to another replica than `removed` if possible, because a removed replica may exit
+/// before it has responded.
+async fn avoid(client: AdminClient, removed: ReplicaId) -> AdminClient {
+    if client.report.id == removed {
+        for member in client
+            .report
+            .members
+            .iter()
+            .filter(|member| member.id != removed)
+        {
+            match client.clone().connect_to(member.clone()).await {
+                Ok(other) if other.report.leader.is_some() => return other,
+                _ => {}
+            }
+        }
+    }
+    client
 }

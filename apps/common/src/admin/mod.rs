@@ -1,8 +1,10 @@
 //! The administrative commands, which are the same in all apps. Except for `recover`, they send
-//! requests to the replicas' peer ports.
+//! requests to a replica's admin endpoint.
 
+mod endpoint;
 mod member;
 mod recover;
+mod report;
 mod status;
 mod target;
 mod timing;
@@ -11,10 +13,11 @@ use std::error::Error;
 
 use little_raft::cluster::ReplicaId;
 
+pub use self::endpoint::{AdminEndpoint, AdminError, AdminOptions};
 use self::member::MemberCommand;
 use self::recover::RecoverOptions;
 pub use self::recover::Recoverable;
-pub use self::target::Target;
+pub use self::target::{AdminClient, Target};
 use self::timing::TimingCommand;
 
 /// The administrative subcommands.
@@ -47,19 +50,25 @@ impl AdminCommand {
     /// Returns an error if the cluster is unreachable or rejects the request.
     pub fn run<M: Recoverable>(&self) -> Result<(), Box<dyn Error>> {
         match self {
-            Self::Status(target) => status::print(target),
-            Self::Member(command) => command.run(),
-            Self::MoveLeader { id, target } => move_leader(target, ReplicaId(*id)),
-            Self::Timing(command) => command.run(),
+            Self::Status(target) => block_on(status::print(target)),
+            Self::Member(command) => block_on(command.run()),
+            Self::MoveLeader { id, target } => block_on(move_leader(target, ReplicaId(*id))),
+            Self::Timing(command) => block_on(command.run()),
             Self::Recover(options) => options.run::<M>(),
         }
     }
 }
 
-fn move_leader(target: &Target, to: ReplicaId) -> Result<(), Box<dyn Error>> {
-    let (client, report) = target.connect()?;
-    if report.leader.ok_or("no leader is known; check `status`")? != to {
-        let elected = client.transfer_leadership(Some(to)).wait()?;
+#[tokio::main(flavor = "current_thread")]
+async fn block_on<T>(command: impl Future<Output = T>) -> T {
+    command.await
+}
+
+async fn move_leader(target: &Target, to: ReplicaId) -> Result<(), Box<dyn Error>> {
+    let client = target.connect().await?;
+    let leader = client.report.leader;
+    if leader.ok_or("no leader is known; check `status`")? != to {
+        let elected: ReplicaId = client.post("/leader", &to).await?;
         if elected != to {
             return Err(format!("replica {elected} became the leader instead; try again").into());
         }

@@ -4,33 +4,23 @@ use std::error::Error;
 use std::io::{self, Write, stdout};
 
 use little_raft::cluster::{Member, Role};
-use little_raft::status::RemoteStatus;
 
-use super::target::{Target, cause, status};
+use super::report::Report;
+use super::target::Target;
 
-pub(super) fn print(target: &Target) -> Result<(), Box<dyn Error>> {
-    let (
-        client,
-        RemoteStatus {
-            cluster, members, ..
-        },
-    ) = target.connect()?;
+pub(super) async fn print(target: &Target) -> Result<(), Box<dyn Error>> {
+    let client = target.connect().await?;
+    let members = &client.report.members;
     // Send all requests first, so that they time out concurrently.
-    let requests = Vec::from_iter(
-        members
-            .iter()
-            .map(|member| status(&client, &member.address)),
-    );
+    let connect = |member: &Member| tokio::spawn(client.clone().connect_to(member.clone()));
+    let requests = Vec::from_iter(members.iter().map(connect));
     let (mut rows, mut healthy) = (Vec::new(), 0);
     for (member, request) in members.iter().zip(requests) {
-        let report = match request.wait() {
-            Ok(report) if (report.cluster, report.id) == (cluster, member.id) => Ok(report),
-            Ok(_) => Err("a different replica is at this address".to_owned()),
-            Err(error) => Err(format!("unreachable: {}", cause(error))),
+        let report = request.await?.map(|client| client.report);
+        let problem = match &report {
+            Ok(report) => report.problem.clone(),
+            Err(error) => Some(error.clone()),
         };
-        let problem = report
-            .as_ref()
-            .map_or_else(|error| Some(error.clone()), problem);
         healthy += usize::from(problem.is_none());
         rows.push(row(member, report.ok(), problem));
     }
@@ -52,12 +42,7 @@ pub(super) fn print(target: &Target) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-fn problem(report: &RemoteStatus) -> Option<String> {
-    let no_leader = report.leader.is_none().then(|| "no leader".to_owned());
-    report.problem.clone().or(no_leader)
-}
-
-fn row(member: &Member, report: Option<RemoteStatus>, problem: Option<String>) -> [String; 7] {
+fn row(member: &Member, report: Option<Report>, problem: Option<String>) -> [String; 7] {
     let is_leader = report.as_ref().and_then(|report| report.leader) == Some(member.id);
     let role = if is_leader { "leader" } else { role(member) };
     let [term, committed, applied] = match report {

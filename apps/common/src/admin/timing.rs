@@ -4,7 +4,6 @@ use std::error::Error;
 use std::time::Duration;
 
 use humantime::parse_duration;
-use little_raft_common::timing::check_cluster_timing;
 
 use super::target::Target;
 
@@ -27,11 +26,10 @@ pub enum TimingCommand {
 }
 
 impl TimingCommand {
-    pub(super) fn run(&self) -> Result<(), Box<dyn Error>> {
+    pub(super) async fn run(&self) -> Result<(), Box<dyn Error>> {
         let (Self::Get(target) | Self::Set { target, .. }) = self;
-        let (client, report) = target.connect()?;
-        // Prefer the committed setting, because the report may come from a lagging replica.
-        let mut timing = client.members().wait()?.timing.unwrap_or(report.timing);
+        let client = target.connect().await?;
+        let mut timing = client.current_report().await?.timing;
         if let Self::Set {
             heartbeat,
             election,
@@ -40,8 +38,7 @@ impl TimingCommand {
         {
             timing.heartbeat = heartbeat.unwrap_or(timing.heartbeat);
             timing.election = election.unwrap_or(timing.election);
-            check_cluster_timing(timing)?;
-            client.set_timing(timing).wait()?;
+            timing = client.post("/timing", &timing).await?;
         }
         println!(
             "heartbeat interval: {:?}\nelection timeout: {:?}",

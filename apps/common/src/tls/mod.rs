@@ -90,7 +90,7 @@ impl ClientTlsOptions {
 }
 
 impl PeerTlsOptions {
-    /// Returns a connector for the client ports of other replicas.
+    /// Returns a connector for the client ports and the admin ports of replicas.
     pub fn connector(&self) -> Connector {
         let identity = self.peer_cert_file.clone().zip(self.peer_key_file.clone());
         Connector::new(self.peer_trusted_ca_file.clone(), identity).with_protocol(PEER_PROTOCOL)

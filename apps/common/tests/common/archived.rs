@@ -10,12 +10,18 @@ use tempfile::TempDir;
 
 use super::program::{Program, free_address};
 
+const ADMIN_TOKEN_FILE: &str = "admin-token";
+
 /// The data directories and the archive of a test cluster.
 pub struct Archived {
     path: &'static str,
     directory: TempDir,
     size: u64,
     members: String,
+    /// The admin address of replica 1.
+    pub endpoint: SocketAddr,
+    /// The token file that replicas and commands receive through the environment.
+    pub admin_token_file: Option<&'static str>,
     pub max_lag: &'static str,
 }
 
@@ -23,9 +29,14 @@ impl Archived {
     /// Prepares a cluster of `size` replicas of the binary at `path`.
     pub fn new(path: &'static str, size: u64) -> Self {
         let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
+        let directory = tempfile::tempdir().expect("temp dir should be created");
+        fs::write(directory.path().join(ADMIN_TOKEN_FILE), "admin-secret")
+            .expect("token should be written");
         Self {
             path,
-            directory: tempfile::tempdir().expect("temp dir should be created"),
+            directory,
+            endpoint: free_address(),
+            admin_token_file: Some(ADMIN_TOKEN_FILE),
             size,
             members: format!("--members={}", members.join(",")),
             max_lag: "20ms",
@@ -48,6 +59,12 @@ impl Archived {
     pub fn serve_one(&self, id: u64, flags: &[&str]) -> Program {
         let mut command = self.command(&["serve", "--archive-url=archive"]);
         command.args(["--archive-max-lag", self.max_lag]);
+        let admin = if id == 1 {
+            self.endpoint
+        } else {
+            free_address()
+        };
+        command.arg(format!("--listen-admin={admin}"));
         Program::serve(command.args(self.member(id)).args(flags))
     }
 
@@ -59,12 +76,13 @@ impl Archived {
             .env("LITTLE_RAFT_ID", id.to_string())
             .env("LITTLE_RAFT_DATA_DIR", id.to_string())
             .env("LITTLE_RAFT_PEER_ADDRESS", address.to_string())
+            .env("LITTLE_RAFT_LISTEN_ADMIN", free_address().to_string())
             .env("LITTLE_RAFT_JOIN", self.first_peer());
         Program::serve(command.args(flags))
     }
 
     /// Returns the peer address of replica 1.
-    pub fn first_peer(&self) -> &str {
+    fn first_peer(&self) -> &str {
         let address = self.members.split(['=', ',']).nth(2);
         address.expect("cluster should have a member")
     }
@@ -153,7 +171,11 @@ impl Archived {
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(self.path);
         command.current_dir(&self.directory).args(words);
-        command.env("LITTLE_RAFT_ENDPOINTS", self.first_peer());
+        command.env("LITTLE_RAFT_ENDPOINTS", self.endpoint.to_string());
+        command.envs(
+            self.admin_token_file
+                .map(|file| ("LITTLE_RAFT_ADMIN_TOKEN_FILE", file)),
+        );
         command.env("LITTLE_RAFT_ARCHIVE_URL", "archive");
         command
     }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::program::{Program, free_address};
 
@@ -47,6 +47,9 @@ pub struct App {
 pub struct Cluster {
     app: App,
     members: String,
+    /// The admin addresses.
+    endpoints: [String; 3],
+    token_file: NamedTempFile,
     pub replicas: Vec<Program>,
     pub disks: Vec<Disk>,
     next_number: AtomicU64,
@@ -57,8 +60,12 @@ impl Cluster {
     /// Starts three replicas. Returns `None` if the test is skipped.
     pub fn start(app: App) -> Option<Self> {
         let members = [1, 2, 3].map(|id| format!("{id}={}", free_address()));
+        let token_file = NamedTempFile::new().unwrap();
+        fs::write(&token_file, "admin-secret").unwrap();
         let mut cluster = Self {
             app,
+            endpoints: [(); 3].map(|()| free_address().to_string()),
+            token_file,
             members: format!("--members={}", members.join(",")),
             replicas: Vec::new(),
             disks: (0..3).map(|_| Disk::mount()).collect::<Option<_>>()?,
@@ -205,9 +212,13 @@ impl Cluster {
 
     /// Runs an administrative subcommand, and panics if it fails.
     pub fn administer(&self, words: &[&str]) {
-        let endpoint = self.members.rsplit('=').next().unwrap();
         let mut command = Command::new(self.app.binary);
-        command.args(words).args(["--endpoints", endpoint]);
+        command
+            .args(words)
+            .args(["--endpoints", &self.endpoints[2]]);
+        command
+            .arg("--admin-token-file")
+            .arg(self.token_file.path());
         let output = command.output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
@@ -226,6 +237,10 @@ impl Cluster {
         let mut command = Command::new(self.app.binary);
         command.args(["serve", &self.members, &format!("--id={}", at + 1)]);
         command.arg("--data-dir").arg(self.disks[at].data_dir());
+        command.args(["--listen-admin", &self.endpoints[at]]);
+        command
+            .arg("--admin-token-file")
+            .arg(self.token_file.path());
         Program::serve(command.args(flags))
     }
 }

@@ -1,6 +1,7 @@
 //! Tests TLS, the administrative commands, metrics and shutdown, including the parts that all apps
 //! share.
 
+use std::fs;
 use std::io::{Read, Write, read_to_string};
 use std::net::TcpStream;
 
@@ -82,7 +83,8 @@ fn leader_and_timing_can_be_changed() {
 
 #[test]
 fn administration_requires_a_peer_certificate() {
-    let cluster = cluster(1);
+    let mut cluster = cluster(1);
+    cluster.admin_token_file = None;
     let _replica = cluster.serve_one(1, &PEER);
     eventually(|| admin(&cluster, "status"));
     let add = ["member", "add", "2=127.0.0.1:1"];
@@ -96,6 +98,64 @@ fn administration_requires_a_peer_certificate() {
         containing(error, "cannot reach a replica").unwrap();
     }
     await_voters(&cluster, "1");
+}
+
+#[test]
+fn administration_requires_the_token() {
+    let cluster = cluster(1);
+    let _replica = cluster.serve_one(1, &[]);
+    eventually(|| cluster.run(&["status"]));
+    let state =
+        || [["member", "list"], ["timing", "get"]].map(|words| cluster.run(&words).unwrap());
+    let before = state();
+    let send = |path: &str, header: &str, body: &str, expected: &str| {
+        let length = body.len();
+        let request = format!(
+            "POST {path} HTTP/1.0\r\n{header}Content-Type: application/json\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
+        );
+        exchange(&Connector::default(), cluster.endpoint, &request, expected).unwrap();
+    };
+    let add = r#"{"add": {"id": 2, "address": "127.0.0.1:1"}}"#;
+    let timing = r#"{"heartbeat": [1, 0], "election": [9, 0]}"#;
+    let bearer = |token| format!("Authorization: Bearer {token}\r\n");
+    for header in [
+        String::new(),
+        bearer(""),
+        bearer("admin"),
+        bearer("admin-secret2"),
+    ] {
+        for (path, body) in [("/members", add), ("/timing", timing), ("/leader", "1")] {
+            send(path, &header, body, " 401 ");
+        }
+    }
+    fs::write(cluster.path("wrong"), "wrong").unwrap();
+    let error = cluster.run(&["status", "--admin-token-file=wrong"]);
+    containing(error.unwrap_err(), "invalid admin token").unwrap();
+    assert_eq!(state(), before);
+
+    send("/members", &bearer("admin-secret"), add, " 200 ");
+    send("/timing", &bearer("admin-secret"), timing, " 200 ");
+    assert!(state().iter().zip(&before).all(|(new, old)| new != old));
+}
+
+#[test]
+fn admin_port_needs_a_credential() {
+    let mut cluster = cluster(1);
+    cluster.admin_token_file = None;
+    let listen = ["--listen=127.0.0.1:0", "--listen-admin=127.0.0.1:0"];
+    let error = cluster.run_for(1, &["serve", "--with-parent", listen[0], listen[1]]);
+    containing(error.unwrap_err(), "--listen-admin requires").unwrap();
+}
+
+#[test]
+fn replica_is_removed_through_its_own_endpoint() {
+    let cluster = cluster(3);
+    let replicas = cluster.serve(&PEER);
+    eventually(|| admin(&cluster, "status"));
+    let output = admin(&cluster, "member remove 1").unwrap();
+    assert_eq!(output, "removed replica 1\n");
+    eventually(|| containing(replicas[0].log(), "replica 1 has stopped"));
 }
 
 #[test]

@@ -34,7 +34,7 @@ mod upload_tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use apps_common::Metrics;
+use apps_common::{Metrics, announce_port};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
@@ -77,7 +77,8 @@ impl Api {
     /// Announces this replica's client port to the other replicas, and starts the background
     /// tasks that depend on them.
     pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
-        tokio::spawn(peers::announce(Arc::clone(&self.service), port));
+        let replica = self.service.replica.clone();
+        tokio::spawn(announce_port(replica, peers::PORT_NAME, port));
         tokio::spawn(leader::step_down_on_slow_shutdown(Arc::clone(self)));
         tokio::spawn(policy::initialize(Arc::clone(self)));
         repair::start(self);

@@ -1,9 +1,8 @@
 //! HTTP requests to the client ports of other replicas.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use apps_common::{Connector, HTTP_TIMEOUT};
+use apps_common::{Connector, HTTP_TIMEOUT, announced_address};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -11,14 +10,13 @@ use axum::http::{HeaderValue, Response};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use little_raft::cluster::{Member, MemberChange, ReplicaId};
+use little_raft::cluster::ReplicaId;
 use thiserror::Error;
-use tokio::time::sleep;
 
 use crate::service::Service;
 
-/// The backoff between attempts to announce the port.
-const BACKOFF: Duration = Duration::from_millis(100);
+/// The name under which a replica announces its client port.
+pub const PORT_NAME: &str = "client";
 
 /// Sends requests to other replicas.
 pub struct Peers {
@@ -38,20 +36,6 @@ pub enum PeerError {
     Lost(String),
 }
 
-/// Announces this replica's client port in its metadata.
-pub async fn announce(service: Arc<Service>, port: u16) {
-    let (replica, port) = (&service.replica, port.to_string());
-    let change = MemberChange::new().set_metadata(replica.id(), &port);
-    let is_announced = |member: &Member| member.id == replica.id() && member.metadata == port;
-    // The barrier ensures that the membership is current.
-    while replica.read(|_| ()).await.is_err()
-        || !replica.status().members.iter().any(is_announced)
-            && replica.change_members(change.clone()).await.is_err()
-    {
-        sleep(BACKOFF).await;
-    }
-}
-
 impl Peers {
     /// Creates the client. All replicas share the same operator token.
     pub fn new(service: Arc<Service>, token: Option<&str>, connector: Connector) -> Self {
@@ -69,8 +53,7 @@ impl Peers {
     fn address(&self, id: ReplicaId) -> Option<String> {
         let members = self.service.replica.status().members;
         let member = members.iter().find(|member| member.id == id)?;
-        let port: u16 = member.metadata.parse().ok()?;
-        Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
+        announced_address(member, PORT_NAME)
     }
 
     /// Sends a request to another replica, keeping its path.
