@@ -1,6 +1,6 @@
 //! A custom `Cluster` that sends messages as UDP datagrams, and drops every tenth on purpose.
 //!
-//! It omits the optional `Cluster::request`, which joining, `Client` and repair need.
+//! It omits the optional `Cluster::request`, which joining and repair need.
 mod common;
 
 use std::net::UdpSocket;

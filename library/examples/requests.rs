@@ -1,13 +1,13 @@
-//! Timeouts, exactly-once retries, the three kinds of read, and a client outside the cluster.
+//! Timeouts, exactly-once retries, and the three kinds of read.
 mod common;
 
 use std::error::Error;
 use std::time::Duration;
 
 use common::Counter;
+use little_raft::Replica;
 use little_raft::error::ProposeError;
 use little_raft::request::ProposeOptions;
-use little_raft::{Client, Replica};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
@@ -21,8 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let replicas = [start(1)?, start(2)?, start(3)?];
     pipeline(&replicas[0])?;
     retry(&replicas)?;
-    read(&replicas)?;
-    use_client()
+    read(&replicas)
 }
 
 fn pipeline(replica: &Replica<Counter>) -> Result<(), ProposeError> {
@@ -57,13 +56,5 @@ fn read(replicas: &[Replica<Counter>]) -> Result<(), Box<dyn Error>> {
 
     let stale = replicas[2].read_stale(|counter| counter.0).wait()?;
     println!("total at index {}: {}", stale.applied, stale.value);
-    Ok(())
-}
-
-/// This could run in another process, because it only needs the address of a member.
-fn use_client() -> Result<(), Box<dyn Error>> {
-    let client = Client::<Counter>::new(["127.0.0.1:7161", "127.0.0.1:7162"]);
-    let total = client.propose(1000).wait()?;
-    println!("total: {total}");
     Ok(())
 }

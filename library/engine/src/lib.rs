@@ -82,7 +82,7 @@ pub use snapshots::stream::{ChunkWriter, FullSnapshot, read_with};
 pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
-pub use state_machine::{Queryable, StateMachine};
+pub use state_machine::StateMachine;
 pub use unavailable::Unavailable;
 
 /// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are

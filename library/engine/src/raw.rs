@@ -62,7 +62,7 @@ pub trait RawStateMachine: Sized + Send + 'static {
     /// proposed.
     const COMMAND_ENCODING: Encoding<Self::Command>;
 
-    /// The encoding of responses, which sessions and clients require.
+    /// The encoding of responses, which sessions require.
     const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = None;
 
     /// Applies a committed command. It must be deterministic, and must not panic.

@@ -47,8 +47,7 @@ pub struct Session {
 }
 
 impl Session {
-    #[doc(hidden)]
-    pub fn registered(id: u64) -> Self {
+    pub(crate) fn registered(id: u64) -> Self {
         Self {
             id,
             next: 1,
@@ -76,12 +75,6 @@ impl Session {
                 .first()
                 .expect("set should contain the new number"),
         }
-    }
-
-    /// Returns the number of commands that are not [acknowledged](Self::acknowledge).
-    #[doc(hidden)]
-    pub fn open_count(&self) -> usize {
-        self.open.len()
     }
 
     /// Marks a command as finished, so that the cluster can discard its response. Don't retry the

@@ -152,21 +152,6 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     }
 }
 
-/// A state machine that a `Client` can read, with typed queries.
-///
-/// A replica reads its own state with a closure, and needs no such trait. Replicas serve these
-/// queries only if they are started with `Builder::serve_queries`.
-pub trait Queryable: raw::RawStateMachine {
-    /// A request to read the state.
-    type Query: Serialize + DeserializeOwned + Send + 'static;
-    /// The result of a query.
-    type Answer: Serialize + DeserializeOwned + Send + 'static;
-
-    /// Answers a query. Like any read, it delays commands while it runs, and a panic fails only the
-    /// query.
-    fn query(&self, query: Self::Query) -> Self::Answer;
-}
-
 impl<M: StateMachine> raw::RawStateMachine for M {
     type Kind = InMemory;
     type Command = <M as StateMachine>::Command;

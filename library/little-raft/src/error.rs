@@ -2,6 +2,6 @@
 
 pub use little_raft_core::ConfigError;
 pub use little_raft_engine::error::{
-    ChangeError, ClientError, DecodeError, MembersError, ProposeError, ReadError, Rejected,
-    StartError, StopReason, StorageError, TransferError, UnknownCause,
+    ChangeError, DecodeError, MembersError, ProposeError, ReadError, Rejected, StartError,
+    StopReason, StorageError, TransferError, UnknownCause,
 };

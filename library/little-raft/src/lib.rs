@@ -51,7 +51,6 @@
 //! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
 //! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
 //! | Keep existing data | [`Builder::import`] |
-//! | Send requests from outside the cluster | [`Client`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
 //! | Test a state machine | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
@@ -92,7 +91,6 @@ pub mod testing;
 mod builder;
 mod cancel;
 mod client;
-mod command;
 mod export;
 mod latch;
 mod leadership;
@@ -108,9 +106,8 @@ mod transport;
 mod witness;
 
 pub use little_raft_engine::pending::Pending;
-pub use little_raft_engine::{Context, Queryable, StateMachine};
+pub use little_raft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
-pub use client::Client;
 pub use replica::Replica;
 pub use transport::Cluster;

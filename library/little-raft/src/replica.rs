@@ -17,7 +17,6 @@ use little_raft_engine::{
 };
 use little_raft_node::Status;
 
-use crate::command::encode;
 use crate::members::MemberChange;
 use crate::runtime::Runtime;
 
@@ -57,11 +56,7 @@ struct Handle<M: RawStateMachine> {
     max_command_bytes: usize,
     /// Whether addresses must have the form `host:port`.
     has_hosts: bool,
-    query_handler: Option<QueryHandler<M>>,
 }
-
-/// Answers an encoded query.
-pub(crate) type QueryHandler<M> = fn(&M, &Bytes) -> io::Result<Bytes>;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Proposes a command, and returns its response once it is committed and applied on this
@@ -120,27 +115,21 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn submit(&self, command: &M::Command, options: ProposeOptions, waiter: Waiter<M::Response>) {
-        match encode::<M>(command) {
-            Ok(encoded) => self.submit_encoded(encoded, options, waiter),
-            Err(error) => waiter.fail(ProposeError::InvalidCommand(error.to_string().into())),
-        }
-    }
-
-    pub(crate) fn submit_encoded(
-        &self,
-        command: Bytes,
-        options: ProposeOptions,
-        waiter: Waiter<M::Response>,
-    ) {
+        let encoded = match encode::<M>(command) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                return waiter.fail(ProposeError::InvalidCommand(error.to_string().into()));
+            }
+        };
         let (kind, payload) = match options.request_id {
             Some(_) if M::RESPONSE_ENCODING.is_none() => {
                 return waiter.fail(ProposeError::NoSessions);
             }
             Some(request_id) => (
                 EntryKind::Session,
-                SessionCommand::RequestId(request_id, command).to_bytes(),
+                SessionCommand::RequestId(request_id, encoded).to_bytes(),
             ),
-            None => (EntryKind::Command, command),
+            None => (EntryKind::Command, encoded),
         };
         let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
         if bytes > max_bytes {
@@ -157,19 +146,12 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
     /// another session. Unused sessions are eventually evicted.
     pub fn register_session(&self) -> Pending<Session, ProposeError> {
-        self.session_command(&SessionCommand::Register)
-    }
-
-    pub(crate) fn session_command(
-        &self,
-        command: &SessionCommand,
-    ) -> Pending<Session, ProposeError> {
         let (answer, pending) = Responder::new();
         let waiter = Waiter::Session(answer);
         if M::RESPONSE_ENCODING.is_none() {
             waiter.fail(ProposeError::NoSessions);
         } else {
-            let payload = command.to_bytes();
+            let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, waiter);
             self.runtime().input(EngineInput::Propose(proposal));
         }
@@ -522,45 +504,38 @@ impl<M: RawStateMachine> Replica<M> {
         self.runtime().status.is_repairing()
     }
 
-    /// Starts serving client requests, for as long as a handle to this replica exists.
-    pub(crate) fn serve_clients(
+    /// Starts serving peer requests, for as long as a handle to this replica exists.
+    pub(crate) fn serve_requests(
         &self,
         answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
     ) {
         let weak = Arc::downgrade(&self.handle);
         let replica = move || weak.upgrade().map(|handle| Self { handle });
         let answer = Arc::new(move |request| answer(&replica, request));
-        self.runtime().serve_clients(answer);
-    }
-
-    /// Returns the size limit of an encoded command, in bytes.
-    pub(crate) fn max_command_bytes(&self) -> usize {
-        self.handle.max_command_bytes
-    }
-
-    pub(crate) fn query_handler(&self) -> Option<QueryHandler<M>> {
-        self.handle.query_handler
+        self.runtime().serve_requests(answer);
     }
 
     pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
         &self.handle.runtime
     }
 
-    pub(crate) fn new(
-        runtime: Arc<Runtime<M>>,
-        max_command_bytes: usize,
-        has_hosts: bool,
-        query_handler: Option<QueryHandler<M>>,
-    ) -> Self {
+    pub(crate) fn new(runtime: Arc<Runtime<M>>, max_command_bytes: usize, has_hosts: bool) -> Self {
         Self {
             handle: Arc::new(Handle {
                 runtime,
                 max_command_bytes,
                 has_hosts,
-                query_handler,
             }),
         }
     }
+}
+
+/// Encodes a command and checks that it decodes, because a committed command that no replica can
+/// decode would block the whole cluster.
+fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<Bytes> {
+    let bytes = (M::COMMAND_ENCODING.encode)(command)?;
+    (M::COMMAND_ENCODING.decode)(&bytes)?;
+    Ok(bytes)
 }
 
 impl<M: RawStateMachine> Clone for Replica<M> {

@@ -4,4 +4,4 @@ pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, State, StepDown, V
 pub use little_raft_engine::event::{Event, Repair};
 pub use little_raft_node::{ApplyError, Follower, Status};
 
-pub use crate::client::request::RemoteStatus;
+pub use crate::client::probe::{PeerProbe, RemoteStatus};

@@ -1,4 +1,4 @@
-//! Leadership transfers, which a follower forwards to its leader as a client would.
+//! Leadership transfers, which a follower forwards to its leader.
 
 use std::io::ErrorKind;
 
@@ -9,8 +9,8 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, TransferRequest};
 use little_raft_node::Status;
 
+use crate::client::blocking::decode_response;
 use crate::client::request::{Failure, Request};
-use crate::client::router::decode_response;
 use crate::replica::Replica;
 
 impl<M: RawStateMachine> Replica<M> {
@@ -57,8 +57,8 @@ impl<M: RawStateMachine> Replica<M> {
     fn forward_transfer(&self, status: &Status, leader: ReplicaId, request: TransferRequest) {
         // The leader needs up to two election timeouts.
         let timeout = 4 * status.election_timeout;
-        let encoded =
-            Request::Transfer(request.to).encode_with(timeout, status.membership().instance);
+        let (instance, to) = (status.membership().instance, request.to);
+        let encoded = Request::Transfer { instance, to }.encode_with(timeout);
         let not_sent = TransferError::NotLeader {
             leader: Some(leader),
         };

@@ -1,18 +1,21 @@
-//! A cluster of three processes, which are killed and restarted while a client writes.
+//! A cluster of three processes, which are killed and restarted between writes.
 #![allow(missing_docs)]
 
 mod common;
 
 use std::env;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
-use common::{Dir, Journal, TIMEOUT, Watchdog, members, outcome, timing};
-use little_raft::{Client, Replica};
+use common::{Dir, Journal, Watchdog, members, outcome, timing, until};
+use little_raft::Replica;
+use little_raft::request::ProposeOptions;
 
 const TEST: &str = "acknowledged_writes_survive_killed_processes";
 /// If this variable is set, the test runs a replica. It holds the id and all addresses.
 const REPLICA: &str = "LITTLE_RAFT_TEST_REPLICA";
+/// Precedes each response in the output of a replica.
+const RESPONSE: &str = "response: ";
 
 /// A replica's process, which is killed when this value is dropped.
 struct Process(Child);
@@ -24,9 +27,18 @@ impl Process {
             .env(REPLICA, format!("{id} {}", addresses.join(" ")))
             .current_dir(&dir.0)
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
             .spawn();
         Self(child.expect("process should start"))
+    }
+
+    /// Proposes a command on this replica, and returns its response.
+    fn propose(&mut self) -> usize {
+        writeln!(self.0.stdin.as_mut().unwrap(), "command").unwrap();
+        // The test harness prints other lines, but nothing follows a response.
+        let mut lines = BufReader::new(self.0.stdout.as_mut().unwrap()).lines();
+        let response = lines.find_map(|line| line.unwrap().split_once(RESPONSE)?.1.parse().ok());
+        response.expect("proposal should succeed")
     }
 }
 
@@ -37,15 +49,20 @@ impl Drop for Process {
     }
 }
 
-/// Runs a replica until the parent process exits.
+/// Runs a replica that proposes each line of its input, until the parent process exits.
 fn run_replica(settings: &str) {
     let (id, addresses) = settings.split_once(' ').expect("settings should be valid");
-    let _replica = Replica::builder(id.parse::<u64>().expect("id should be a number"))
+    let replica = Replica::builder(id.parse::<u64>().expect("id should be a number"))
         .members((1..).zip(addresses.split(' ')))
         .timing(timing())
         .start(Journal::default)
         .expect("replica should start");
-    let _closed = io::stdin().read(&mut [0]);
+    for command in io::stdin().lines().map_while(Result::ok) {
+        let mut session = until("a session", || outcome(replica.register_session()).ok());
+        let options = ProposeOptions::new().request_id(session.next_request_id());
+        let propose = || outcome(replica.propose_with(command.clone().into(), options)).ok();
+        println!("{RESPONSE}{}", until("a response", propose).response);
+    }
 }
 
 #[test]
@@ -57,24 +74,21 @@ fn acknowledged_writes_survive_killed_processes() {
     std::fs::create_dir(&dir.0).expect("directory should be created");
     let addresses = Vec::from_iter(members(3).into_iter().map(|(_, address)| address));
     let start = |index: usize| Some(Process::start(index + 1, &addresses, &dir));
-    let client = Client::<Journal>::new(&addresses).timeout(TIMEOUT);
     // The response is the number of commands, so it reveals any lost or duplicated command.
     let mut counts = 1..;
-    let mut write = || {
+    let mut write = |process: &mut Option<Process>| {
         for count in counts.by_ref().take(20) {
-            let response = outcome(client.propose("command".into()));
-            assert_eq!(response.expect("proposal should succeed"), count);
+            assert_eq!(process.as_mut().unwrap().propose(), count);
         }
     };
 
     let mut processes = [0, 1, 2].map(start);
-    write();
-    for (index, process) in processes.iter_mut().enumerate() {
-        *process = None;
-        write();
-        *process = start(index);
+    write(&mut processes[0]);
+    for index in 0..3 {
+        processes[index] = None;
+        write(&mut processes[(index + 1) % 3]);
+        processes[index] = start(index);
     }
     drop(processes);
-    let _processes = [0, 1, 2].map(start);
-    write();
+    write(&mut [0, 1, 2].map(start)[0]);
 }

@@ -61,7 +61,8 @@ fn handle_connection(
     match greeting.purpose {
         Purpose::Call if !inbound.add_caller(number, options.max_callers) => {
             let limit = options.max_callers;
-            let text = format!("too many client connections (limit: {limit}); try another replica");
+            let text =
+                format!("too many request connections (limit: {limit}); try another replica");
             drop(channel.write_all(&HandshakeReply::Rejected(text).encode()));
         }
         Purpose::Call => answer_calls(number, stream, channel, shared),

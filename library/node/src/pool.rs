@@ -6,21 +6,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-// The documentation of `Client` states these limits.
 const QUEUED_MAX: usize = 4096;
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// Blocking work.
 pub type Job = Box<dyn FnOnce() + Send>;
-
-/// The reason why a job was dropped.
-#[derive(Debug)]
-pub enum SubmitError {
-    /// The queue is full.
-    Full,
-    /// The pool has no thread, and cannot start one.
-    NoThread(io::Error),
-}
 
 /// A pool that runs jobs in FIFO order, on threads that are started on demand.
 pub struct Pool {
@@ -46,7 +36,7 @@ struct State {
 
 impl Pool {
     /// Returns a pool whose threads exit after they have been idle for `idle_timeout`.
-    pub fn new(name: &'static str, max_threads: usize, idle_timeout: Duration) -> Arc<Self> {
+    fn new(name: &'static str, max_threads: usize, idle_timeout: Duration) -> Arc<Self> {
         Arc::new(Self {
             name,
             max_threads,
@@ -62,22 +52,21 @@ impl Pool {
         Self::new(name, max_threads, Duration::from_millis(20))
     }
 
-    /// Queues a job, or drops it if the queue is full or no thread can run it.
-    pub fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> Result<(), SubmitError> {
+    /// Queues a job, or drops it and returns `false` if the queue is full or no thread can run it.
+    pub fn submit(self: &Arc<Self>, bytes: usize, job: Job) -> bool {
         let mut state = self.lock();
-        // Accept an oversized job if the queue is empty. The job then fails with a permanent error
-        // when it runs, whereas `Full` would suggest that a retry could succeed.
+        // Accept an oversized job if the queue is empty, because it would otherwise never run.
         let is_over_bytes = !state.jobs.is_empty() && state.bytes + bytes > QUEUED_BYTES_MAX;
         if state.jobs.len() >= QUEUED_MAX || is_over_bytes {
-            return Err(SubmitError::Full);
+            return false;
         }
         state.jobs.push_back((job, bytes));
-        if let Err(error) = self.wake(&mut state) {
+        if self.wake(&mut state).is_err() {
             state.jobs.pop_back();
-            return Err(SubmitError::NoThread(error));
+            return false;
         }
         state.bytes += bytes;
-        Ok(())
+        true
     }
 
     /// Queues jobs that must not be lost. The caller limits the number of such jobs, and calls this
@@ -190,13 +179,13 @@ mod tests {
             pool.submit(bytes, Box::new(job))
         };
         for _ in 0..THREADS_MAX {
-            submit(0).unwrap();
+            assert!(submit(0));
             assert_eq!(starts.recv_timeout(DEADLINE), Ok(()));
         }
-        submit(QUEUED_BYTES_MAX).unwrap();
-        assert!(matches!(submit(1), Err(SubmitError::Full)));
-        (1..QUEUED_MAX).for_each(|_| submit(0).unwrap());
-        assert!(matches!(submit(0), Err(SubmitError::Full)));
+        assert!(submit(QUEUED_BYTES_MAX));
+        assert!(!submit(1));
+        (1..QUEUED_MAX).for_each(|_| assert!(submit(0)));
+        assert!(!submit(0));
         assert_eq!(pool.lock().threads, THREADS_MAX);
         drop(closed);
         (0..QUEUED_MAX).for_each(|_| assert_eq!(starts.recv_timeout(DEADLINE), Ok(())));

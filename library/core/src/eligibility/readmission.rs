@@ -12,7 +12,7 @@
 //! ```
 //!
 //! A replica requests the first two steps when a leader addresses another directory. A replica with
-//! corrupt data cannot run, so it requests the first step as a client, and discards its data only
+//! corrupt data cannot run, so it requests the first step from a peer, and discards its data only
 //! after the commit. If the cluster needs the bound directory for a majority, nothing is committed
 //! and nothing is discarded.
 

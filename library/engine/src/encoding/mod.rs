@@ -73,7 +73,7 @@ pub(crate) fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -
     T::deserialize(&mut deserializer).map_err(io::Error::other)
 }
 
-/// Checks the nesting depth of encoded data, which may come from a client. The decoder's own depth
+/// Checks the nesting depth of encoded data, which may come from a peer. The decoder's own depth
 /// limit does not count enum variants, so a recursive enum could overflow the stack.
 fn check_depth(bytes: &[u8], depth: usize) -> io::Result<()> {
     // Each level takes at least one byte.

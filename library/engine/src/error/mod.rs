@@ -6,12 +6,9 @@ pub use little_raft_core::{ChangeError, DecodeError};
 use little_raft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
-pub use self::client::ClientError;
 pub use self::propose::{ProposeError, UnknownCause};
 pub use self::start::StartError;
 use crate::pending::Abandoned;
-
-mod client;
 
 mod propose;
 mod start;
@@ -504,6 +501,12 @@ impl StopReason {
     /// Returns `true` unless the replica was stopped on request or removed from the cluster.
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Requested | Self::Removed)
+    }
+}
+
+impl Abandoned for std::io::Error {
+    fn abandoned() -> Self {
+        Self::other("the request was dropped without a response")
     }
 }
 

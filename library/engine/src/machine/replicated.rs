@@ -339,10 +339,6 @@ impl<M: RawStateMachine> Replicated<M> {
                     .register(id, position.index, self.max_sessions);
                 Ok(Ok(Outcome::Session(id)))
             }
-            SessionCommand::Close(id) => {
-                self.sessions.close(id);
-                Ok(Ok(Outcome::Session(id)))
-            }
             SessionCommand::RequestId(request_id, payload) => {
                 self.apply_once(entry, request_id, &payload)
             }

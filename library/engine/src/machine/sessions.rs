@@ -28,12 +28,10 @@ pub enum SessionCommand {
     Register,
     /// Applies a session's command exactly once.
     RequestId(RequestId, Bytes),
-    /// Removes the session with this id.
-    Close(u64),
 }
 
 codec_enum! {
-    SessionCommand as "session command" { Register = 0, RequestId(request_id, payload) = 1, Close(id) = 2 }
+    SessionCommand as "session command" { Register = 0, RequestId(request_id, payload) = 1 }
 }
 
 /// All sessions of a cluster.
@@ -154,18 +152,11 @@ impl Sessions {
         }
     }
 
-    /// Removes a session, if it exists.
-    pub fn close(&mut self, id: u64) {
-        if let Some(known) = self.by_id.remove(&id) {
-            self.by_use.remove(&known.used);
+    fn forget_oldest(&mut self) {
+        let oldest = self.by_use.pop_first();
+        if let Some(known) = oldest.and_then(|(_, id)| self.by_id.remove(&id)) {
             self.count -= known.answered.len();
             self.bytes -= known.bytes();
-        }
-    }
-
-    fn forget_oldest(&mut self) {
-        if let Some((_, &id)) = self.by_use.first_key_value() {
-            self.close(id);
         }
     }
 
@@ -413,11 +404,11 @@ mod tests {
     }
 
     #[test]
-    fn closed_session_is_removed() {
+    fn evicted_session_is_removed() {
         let mut sessions = Sessions::default();
         sessions.register(5, 5, MOST);
         propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
-        sessions.close(5);
+        sessions.forget_oldest();
         assert_eq!(sessions, Sessions::default());
     }
 }

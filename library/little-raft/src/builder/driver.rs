@@ -48,9 +48,8 @@ impl<M: RawStateMachine> Driver<M> {
             runtime.clone(),
             max_command_bytes(max_message_bytes),
             has_hosts,
-            settings.query_handler,
         );
-        replica.serve_clients(crate::serving::answer);
+        replica.serve_requests(crate::serving::answer);
         let bootstrap = settings.plan_bootstrap();
         Arc::get_mut(&mut cluster)
             .expect("transport should not be shared before it starts")

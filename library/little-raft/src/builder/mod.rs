@@ -12,17 +12,17 @@ mod repair;
 mod state_dir;
 
 use std::io;
+use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Member, Message, ReplicaId, Timing};
-use little_raft_engine::encoding::Encoding;
+use little_raft_engine::EngineConfig;
 use little_raft_engine::error::{StartError, StorageError};
 use little_raft_engine::event::{Event, Listener, Observer};
 use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use little_raft_engine::storage::Storage;
-use little_raft_engine::{EngineConfig, Queryable};
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
 use little_raft_node::{ForeignPeers, RepairOptions, Repairer, SharedStatus};
@@ -34,7 +34,7 @@ use crate::client::RemotePeers;
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
-use crate::replica::{QueryHandler, Replica};
+use crate::replica::Replica;
 use crate::runtime::{Runtime, RuntimeSettings};
 use crate::transport::{Cluster, Requester};
 use crate::witness::Witness;
@@ -93,7 +93,7 @@ pub struct Builder<M> {
     #[cfg(feature = "testing")]
     partition: Partition,
     listener: Option<Listener>,
-    query_handler: Option<QueryHandler<M>>,
+    machine: PhantomData<fn(&M)>,
 }
 
 /// The minimum size of a snapshot chunk under a rate limit.
@@ -132,7 +132,7 @@ impl<M: RawStateMachine> Builder<M> {
             #[cfg(feature = "testing")]
             partition: Partition::default(),
             listener: None,
-            query_handler: None,
+            machine: PhantomData,
         }
     }
 
@@ -284,18 +284,6 @@ impl<M: RawStateMachine> Builder<M> {
     /// Uses a custom transport instead of the built-in TCP transport. See [`Cluster`].
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
         self.cluster = Some(Arc::new(cluster));
-        self
-    }
-
-    /// Lets a [`Client`](crate::Client) read the state with [`query`](crate::Client::query).
-    pub fn serve_queries(mut self) -> Self
-    where
-        M: Queryable,
-    {
-        self.query_handler = Some(|machine, query| {
-            let answer = machine.query((Encoding::MESSAGE_PACK.decode)(query)?);
-            (Encoding::MESSAGE_PACK.encode)(&answer)
-        });
         self
     }
 

@@ -9,9 +9,8 @@ use little_raft_engine::JOIN_TIMEOUT;
 use little_raft_engine::error::StartError;
 use little_raft_node::PeerReply;
 
-use crate::client::blocking::after;
+use crate::client::blocking::{after, decode_response};
 use crate::client::request::{Failure, JoinRequest, Request};
-use crate::client::router::exchange;
 use crate::transport::Requester;
 
 /// The timeout of the request for a replica's cluster id.
@@ -94,15 +93,9 @@ fn call<T: Codec>(
     request: &Request,
     timeout: Duration,
 ) -> io::Result<Result<T, Failure>> {
-    Ok(
-        match exchange(
-            requester,
-            address,
-            request.encode_with(timeout, None),
-            timeout,
-        )? {
-            Ok(response) => Ok(T::from_bytes(response).map_err(io::Error::other)?),
-            Err(failure) => Err(failure),
-        },
-    )
+    let response = requester.call(address, request.encode_with(timeout), timeout)?;
+    Ok(match decode_response(response)? {
+        Ok(response) => Ok(T::from_bytes(response).map_err(io::Error::other)?),
+        Err(failure) => Err(failure),
+    })
 }

@@ -7,9 +7,8 @@ use little_raft_core::message::InstallSnapshot;
 use little_raft_core::{Codec, Identity, Member, Membership, ReplicaId, SnapshotMeta};
 use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
-use crate::client::blocking::{BlockingClient, after, read};
+use crate::client::blocking::{BlockingClient, TRANSIT, after, decode_response};
 use crate::client::request::{Failure, Request};
-use crate::client::router::{TRANSIT, decode_response};
 use crate::transport::Requester;
 
 /// The time after which an unresponsive replica is considered down.
@@ -26,13 +25,13 @@ impl RemotePeers {
         addresses: impl IntoIterator<Item = &'a String>,
         timeout: Duration,
     ) -> Vec<PeerReply> {
-        let request = Request::PeerInfo.encode_with(PROBE, None);
+        let request = Request::PeerInfo.encode_with(PROBE);
         let addresses = addresses.into_iter().map(String::as_str);
         let responses = self
             .0
-            .broadcast(addresses, &request, PROBE + TRANSIT, after(timeout));
-        let decode = |response| read(decode_response(response).ok()?.ok()?).ok();
-        responses.into_iter().filter_map(decode).collect()
+            .broadcast(addresses, request, PROBE + TRANSIT, after(timeout));
+        let decode = |response| Codec::from_bytes(decode_response(response).ok()?.ok()?).ok();
+        responses.filter_map(decode).collect()
     }
 
     fn client(&self, peer: &Member) -> BlockingClient {
@@ -74,29 +73,28 @@ impl From<Failure> for RepairError {
 }
 
 impl BlockingClient {
-    /// Returns a client for idempotent requests to one peer, which needs no search for a replica.
+    /// Returns a client for idempotent requests to one peer.
     pub(crate) fn for_peer(requester: Requester, address: &str) -> Self {
-        let client = Self::new(requester, [address]);
-        client.router.select(address, Vec::new());
-        client
+        let address = address.into();
+        Self { requester, address }
     }
 
     /// Requests that the cluster demote this member to learner, and waits until that is committed.
     pub(crate) fn demote(&self, demotion: &Demotion) -> Result<(), Failure> {
         let request = Request::Demote(demotion.clone());
-        self.router.call(&request, after(Duration::MAX)).map(drop)
+        self.call(&request, after(Duration::MAX)).map(drop)
     }
 
     /// Fetches the description of one replica, without retrying.
     pub(crate) fn peer_info(&self) -> Result<PeerReply, Failure> {
-        let reply = self.router.call(&Request::PeerInfo, after(PROBE))?;
+        let reply = self.call(&Request::PeerInfo, after(PROBE))?;
         PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
     }
 
     /// Returns the committed membership, which the replica sends only after a read barrier.
     pub(crate) fn committed_members(&self) -> Option<Membership> {
-        let reply = self.router.call(&Request::Members, after(Duration::MAX));
-        read(reply.ok()?).ok()
+        let reply = self.call(&Request::Members, after(Duration::MAX));
+        Codec::from_bytes(reply.ok()?).ok()
     }
 
     /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
@@ -127,8 +125,8 @@ impl BlockingClient {
             id,
             index_min,
         };
-        let reply = self.router.call(&request, after(Duration::MAX));
-        read(reply.map_err(io::Error::other)?).map_err(io::Error::other)
+        let reply = self.call(&request, after(Duration::MAX));
+        Codec::from_bytes(reply.map_err(io::Error::other)?).map_err(io::Error::other)
     }
 }
 

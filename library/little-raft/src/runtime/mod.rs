@@ -73,7 +73,7 @@ pub(crate) struct RuntimeSettings {
     pub(crate) partition: crate::partition::Partition,
 }
 
-/// A blocking handler for client requests. It returns `None` if the replica has been dropped.
+/// A blocking handler for peer requests. It returns `None` if the replica has been dropped.
 type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The transport. It is shared between the Raft thread and the log thread, because the log thread
@@ -103,7 +103,7 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     cluster: OnceLock<Weak<dyn Cluster>>,
     pub(crate) status: Arc<SharedStatus>,
     downloads: Mutex<Downloads>,
-    /// The handler for client requests, which is set once the replica has a handle.
+    /// The handler for peer requests, which is set once the replica has a handle.
     request_handler: OnceLock<RequestHandler>,
     requests: Arc<Pool>,
     /// A copy of the engine's routes, for the log thread and the transport.
@@ -195,8 +195,8 @@ impl<M: RawStateMachine> Runtime<M> {
         repairer.map_or_else(String::new, |it| it.version.clone())
     }
 
-    /// Installs the handler for client requests.
-    pub(crate) fn serve_clients(&self, answer: RequestHandler) {
+    /// Installs the handler for peer requests.
+    pub(crate) fn serve_requests(&self, answer: RequestHandler) {
         let is_first = self.request_handler.set(answer).is_ok();
         assert!(is_first, "request handler should be set only once");
     }

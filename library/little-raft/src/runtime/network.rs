@@ -131,7 +131,7 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
             let (handler, bytes, (responder, pending)) =
                 (handler.clone(), request.len(), Responder::new());
             let job = move || responder.send(Ok(handler(request).unwrap_or_default()));
-            if self.requests.submit(bytes, Box::new(job)).is_ok() {
+            if self.requests.submit(bytes, Box::new(job)) {
                 return pending;
             }
         }

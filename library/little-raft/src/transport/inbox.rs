@@ -36,8 +36,8 @@ impl Inbox {
     /// response, which may be empty.
     ///
     /// A request may take seconds and depends on incoming messages, so keep
-    /// [delivering](Self::deliver) them while you wait. It can change the state and the membership,
-    /// so accept requests only from trusted senders.
+    /// [delivering](Self::deliver) them while you wait. It can change the membership, so
+    /// accept requests only from trusted senders.
     ///
     /// # Errors
     /// A rejected or failed request has an ordinary response. An error means that the request has

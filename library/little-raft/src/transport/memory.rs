@@ -50,8 +50,7 @@ impl MemoryCluster {
         Self::default()
     }
 
-    /// Returns the transport for the replica `id`, by which [`cut`](Self::cut) refers to it. For a
-    /// [`Client`](crate::Client), use an id that no replica has, such as 0.
+    /// Returns the transport for the replica `id`, by which [`cut`](Self::cut) refers to it.
     pub fn link<I: Into<ReplicaId>>(&self, id: I) -> impl Cluster + use<I> {
         MemoryLink {
             hub: self.clone(),

@@ -57,11 +57,10 @@ pub trait Cluster: Send + Sync + 'static {
     /// Sends a request to `address`, and later passes the response from that replica's
     /// [`Inbox::respond`] to `reply`, on any thread.
     ///
-    /// This method is optional, but [`Builder::join`](crate::Builder::join),
-    /// [`Client`](crate::Client) and the repair of corrupt data require it. It must work even if
-    /// [`start`](Self::start) is never called, and from several threads concurrently. It must
-    /// deliver the request at most once, and fail after `timeout` without progress. The library
-    /// handles retries.
+    /// This method is optional, but [`Builder::join`](crate::Builder::join) and the repair of
+    /// corrupt data require it. It must work even if [`start`](Self::start) is never called, and
+    /// from several threads concurrently. It must deliver the request at most once, and fail after
+    /// `timeout` without progress. The library handles retries.
     ///
     /// Two kinds of error mean that the request was **definitely not delivered**:
     ///

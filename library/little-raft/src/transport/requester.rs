@@ -47,18 +47,17 @@ impl Requester {
         })
     }
 
-    /// Sends a request to all addresses concurrently, and returns the responses that arrive before
-    /// the deadline.
+    /// Sends a request to all addresses concurrently, and returns the responses as they arrive,
+    /// until the deadline.
     pub(crate) fn broadcast<'a>(
         &self,
         addresses: impl IntoIterator<Item = &'a str>,
-        request: &Bytes,
+        request: Bytes,
         timeout: Duration,
         deadline: Instant,
-    ) -> Vec<Bytes> {
-        let responses = self.send(addresses, request, timeout);
-        let outcomes = std::iter::from_fn(|| self.receive(&responses, Some(deadline)));
-        outcomes.flatten().collect()
+    ) -> impl Iterator<Item = Bytes> {
+        let responses = self.send(addresses, &request, timeout);
+        std::iter::from_fn(move || self.receive(&responses, Some(deadline))).flatten()
     }
 
     fn send<'a>(

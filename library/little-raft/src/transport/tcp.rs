@@ -60,7 +60,7 @@ impl Cluster for TcpCluster {
         let (connection_pool, address) = (self.connection_pool.clone(), address.to_owned());
         let job = move || reply(connection_pool.request(&address, &request, timeout));
         // If the pool rejects the job, dropping `reply` fails the request.
-        drop(self.requests.submit(0, Box::new(job)));
+        self.requests.submit(0, Box::new(job));
     }
 
     fn max_message_bytes(&self) -> usize {

@@ -7,10 +7,10 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use little_raft::cluster::{MemberChange, Witness};
+use little_raft::cluster::MemberChange;
 use little_raft::config::Tls;
 use little_raft::request::{ProposeOptions, RequestId};
-use little_raft::{Builder, Client, Replica};
+use little_raft::{Builder, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
 use crate::common::{
@@ -59,9 +59,8 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         bound.all(|is_bound| is_bound).then_some(())
     });
     let version = cluster[0].status().members_version;
-    let client = Client::<Witness>::new([first.as_str()]);
     let change = |change: MemberChange| {
-        let changed = outcome(client.change_members(change));
+        let changed = outcome(cluster[0].change_members(change));
         changed.expect_err("the attempt should fail").to_string()
     };
     let unknown_session = RequestId {
@@ -224,9 +223,9 @@ fn with_other_members() -> String {
     started.expect_err("the attempt should fail").to_string()
 }
 
-/// Sends a request without TLS to a replica that requires TLS.
+/// Joins a replica that requires TLS, without TLS.
 fn without_certificate() -> String {
-    let (dir, members) = (Dir::new("no-certificate"), members(1));
+    let (dir, members) = (Dir::new("no-certificate"), members(2));
     let key = KeyPair::generate().expect("key generation should succeed");
     let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("host name should be valid");
     let own = CertifiedIssuer::self_signed(own, key).expect("signing should succeed");
@@ -234,7 +233,7 @@ fn without_certificate() -> String {
     let [certificate, key] = ["own.pem", "own.key"].map(|name| dir.0.join(name));
     std::fs::write(&certificate, own.pem()).expect("write should succeed");
     std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
-    let replica = Replica::builder(1).members(members.clone());
+    let replica = Replica::builder(1).members(members[..1].to_vec());
     let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
     let replica = replica
         .data_dir(dir.0.join("1"))
@@ -242,14 +241,11 @@ fn without_certificate() -> String {
         .and_then(await_start);
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
-    let client = Client::<Journal>::new([members[0].1.as_str()]);
-    let result = outcome(
-        client
-            .timeout(Duration::from_millis(300))
-            .propose("x".into()),
-    );
-    let commands = outcome(replica.read(|journal| journal.commands.len()));
-    assert_eq!(commands, Ok(0));
+    let joiner = Replica::builder(2).data_dir(dir.0.join("2"));
+    let joiner = joiner.join([&members[0].1]).address(&members[1].1);
+    let joiner = joiner.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
+    let result = joiner.start(Journal::default).and_then(await_start);
+    assert_eq!(replica.status().members.len(), 1);
     stop([replica]);
     result.expect_err("the attempt should fail").to_string()
 }

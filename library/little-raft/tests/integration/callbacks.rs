@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use little_raft::cluster::MemoryCluster;
-use little_raft::error::{ClientError, ProposeError, ReadError, StopReason};
+use little_raft::error::{ProposeError, ReadError, StopReason};
 use little_raft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
 use little_raft::request::ProposeOptions;
 use little_raft::storage::{Entry, EntryKind, SnapshotMeta};
-use little_raft::{Builder, Client, Context, Replica, StateMachine};
+use little_raft::{Builder, Context, Replica, StateMachine};
 use little_raft_engine::{Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 
@@ -98,11 +98,6 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
     let builder = builder(&dir, &hub).options(|it| it.digest_interval = Duration::from_millis(20));
     let replica = builder.start(App::default).unwrap();
     assert_eq!(outcome(replica.query_leader("")), Err(ReadError::Panicked));
-    let client = Client::<App>::with_cluster(["one"], hub.link(9));
-    assert!(matches!(
-        outcome(client.query_leader("")),
-        Err(ClientError::Rejected(_))
-    ));
 
     // Only digest entries advance the index.
     let applied = replica.status().applied;
@@ -111,7 +106,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
         false
     });
     assert!(matches!(outcome(condition), Err(StopReason::Panic(_))));
-    assert_eq!(outcome(client.query_leader("x")), Ok("x".into()));
+    assert_eq!(outcome(replica.query_leader("x")), Ok("x".into()));
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 

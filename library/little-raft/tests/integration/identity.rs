@@ -1,10 +1,10 @@
-//! Clients and joining replicas belong to one cluster.
+//! Sessions and joining replicas belong to one cluster.
 
 use little_raft::cluster::{MemberChange, ReplicaId};
-use little_raft::error::{ClientError, ProposeError, StartError};
+use little_raft::error::{ProposeError, StartError};
 use little_raft::request::ProposeOptions;
 use little_raft::storage::{HardState, Identity, MemoryStorage, Storage, Write};
-use little_raft::{Builder, Client, Replica};
+use little_raft::{Builder, Replica};
 
 use crate::common::{Journal, TestCluster, await_start, members, outcome, stop, timing};
 
@@ -44,29 +44,13 @@ fn add_learner(leader: &Replica<Journal>, host: &Host) {
 }
 
 #[test]
-fn client_skips_an_address_that_another_cluster_reuses() {
-    let hosts = members(2);
-    let ours = bootstrap(&hosts[0], "");
-    add_learner(&ours, &hosts[1]);
-    let learner = join(&hosts[1], &hosts[0], "").unwrap();
-    assert_eq!(count(&learner), 0);
-    let client = Client::<Journal>::new([&hosts[1].1]);
-    assert_eq!(outcome(client.propose("a".into())), Ok(1));
-    stop([learner]);
-    let theirs = bootstrap(&hosts[1], "other");
-    assert_eq!(outcome(client.propose("b".into())), Ok(2));
-    assert_eq!((count(&ours), count(&theirs)), (2, 0));
-}
-
-#[test]
-fn rebuilt_cluster_rejects_old_clients_and_sessions() {
+fn rebuilt_cluster_rejects_old_sessions() {
     let hosts = members(1);
     let replica = bootstrap(&hosts[0], "");
     let request_id = outcome(replica.register_session())
         .unwrap()
         .next_request_id();
-    let client = Client::<Journal>::new([&hosts[0].1]);
-    assert_eq!(outcome(client.propose("a".into())), Ok(1));
+    assert_eq!(outcome(replica.propose("a".into())), Ok(1));
     stop([replica]);
 
     let rebuilt = bootstrap(&hosts[0], "");
@@ -74,13 +58,6 @@ fn rebuilt_cluster_rejects_old_clients_and_sessions() {
     let result =
         outcome(rebuilt.propose_with("b".into(), ProposeOptions::new().request_id(request_id)));
     assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
-    // The first attempt may use the broken connection, which leaves its outcome unknown.
-    let error = outcome(client.propose("b".into())).unwrap_err();
-    assert!(error.to_string().contains("create a new client"), "{error}");
-    assert!(matches!(
-        outcome(client.propose("b".into())),
-        Err(ClientError::Rejected(_))
-    ));
     assert_eq!(count(&rebuilt), 0);
 }
 
@@ -107,12 +84,8 @@ fn promotion_waits_for_the_learner() {
     let first = bootstrap(&hosts[0], "");
     hosts[1..].iter().for_each(|host| add_learner(&first, host));
     let promote = |id: u64| MemberChange::new().promote(id);
-    let client = Client::<Journal>::new([&hosts[0].1]);
-    let (second, third) = (
-        first.change_members(promote(2)),
-        client.change_members(promote(3)),
-    );
-    outcome(client.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
+    outcome(first.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
+    let [second, third] = [2, 3].map(|id| first.change_members(promote(id)));
     let _learners = [1, 2].map(|at| join(&hosts[at], &hosts[0], "").unwrap());
     assert!(outcome(second).unwrap().is_voter(ReplicaId(2)));
     assert!(outcome(third).unwrap().is_voter(ReplicaId(3)));

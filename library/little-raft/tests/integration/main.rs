@@ -7,7 +7,6 @@ mod common;
 
 mod bad_input;
 mod callbacks;
-mod client;
 mod conformance;
 mod conformance_suites;
 mod copied_directories;
@@ -33,6 +32,7 @@ mod memory;
 mod operations;
 mod overload;
 mod partial_snapshot;
+mod peer_requests;
 mod poison;
 mod read_load;
 mod reads;

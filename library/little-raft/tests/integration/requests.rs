@@ -1,17 +1,17 @@
-//! Joining, clients and repair over a custom transport.
+//! Joining, forwarded transfers and repair over a custom transport.
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
 use crate::common::{Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, stop, timing, until};
-use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, Reply, Role, Witness};
-use little_raft::error::{ClientError, StartError};
+use little_raft::cluster::{Inbox, MemberChange, MemoryCluster, Message, Reply, Role};
+use little_raft::error::{StartError, TransferError};
 use little_raft::raw::{Bytes, RawStateMachine};
 use little_raft::storage::MemoryStorage;
-use little_raft::{Builder, Client, Cluster, Context, Replica, StateMachine, testing};
+use little_raft::{Builder, Cluster, Context, Replica, StateMachine, testing};
 use serde::{Deserialize, Serialize};
 
 const MEMBERS: [(u64, &str); 3] = [(1, "one"), (2, "two"), (3, "three")];
@@ -22,8 +22,6 @@ struct Counter(u64);
 #[derive(Serialize, Deserialize)]
 enum Command {
     Add(u64),
-    #[serde(skip_deserializing)]
-    Undecodable,
 }
 
 impl StateMachine for Counter {
@@ -31,9 +29,8 @@ impl StateMachine for Counter {
     type Response = u64;
 
     fn apply(&mut self, command: Command, _: &Context) -> u64 {
-        if let Command::Add(amount) = command {
-            self.0 += amount;
-        }
+        let Command::Add(amount) = command;
+        self.0 += amount;
         self.0
     }
 }
@@ -227,12 +224,9 @@ fn waiting_replica_does_not_request_to_be_added() {
         .and_then(await_start)
         .expect("replica should start");
     assert_eq!(second.status().cluster_id, first.status().cluster_id);
-    let client = Client::<Witness>::with_cluster(["one"], hub.link(0));
-    assert_eq!(
-        outcome(client.members()).map(|membership| membership.members.len()),
-        Ok(1)
-    );
-    let members = outcome(client.change_members(MemberChange::new().add(2, "two")));
+    outcome(first.read(|_| ())).expect("read should succeed");
+    assert_eq!(first.status().members.len(), 1);
+    let members = outcome(first.change_members(MemberChange::new().add(2, "two")));
     assert!(
         members
             .expect("replica should be added")
@@ -240,71 +234,37 @@ fn waiting_replica_does_not_request_to_be_added() {
     );
 }
 
-/// The executor is single-threaded and starts the replica only after the client's methods have
-/// returned, so a blocking method would hang the test.
-#[tokio::test]
-async fn client_does_not_block_an_executor() {
-    let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
-    let client = Client::<Counter>::with_cluster(["one"], hub.link(0)).timeout(TIMEOUT);
-    let proposals: Vec<_> = (0..100)
-        .map(|_| client.clone().propose(Command::Add(1)))
-        .collect();
-    assert!(!proposals.iter().any(|pending| pending.is_ready()));
-    let builder = builder(1, &hub).members([(1, "one")]);
-    let _first = builder
-        .start(Counter::default)
-        .and_then(await_start)
-        .expect("replica should start");
-    let mut totals = Vec::new();
-    for proposal in proposals {
-        totals.push(proposal.await.expect("proposal should succeed"));
-    }
-    totals.sort_unstable();
-    assert_eq!(totals, Vec::from_iter(1..=100));
-    assert_eq!(client.query_leader("anything").await, Ok(Bytes::new()));
-}
-
-#[test]
-fn client_rejects_an_undecodable_command() {
-    let client = Client::<Counter>::with_cluster(["one"], MemoryCluster::new().link(0));
-    let error = outcome(client.propose(Command::Undecodable));
-    assert!(
-        matches!(error, Err(ClientError::InvalidCommand(_))),
-        "{error:?}"
-    );
-}
-
 #[test]
 fn error_kind_decides_whether_the_outcome_is_unknown() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
-    let fail_with = |kind: ErrorKind| {
-        let link = intercept(hub.link(0), move |link, address, request, timeout| {
-            if request.ends_with(b"query") {
-                Err(kind.into())
-            } else {
-                call(link, address, request, timeout)
-            }
-        });
-        let client = Client::<Counter>::with_cluster(["one"], link);
-        // This first request also makes the client select a replica. Otherwise, the client would
-        // have to probe the replicas within the short timeout that is set below.
-        outcome(client.members()).expect("replica should respond");
-        let client = client.timeout(Duration::from_millis(300));
-        outcome(client.query_leader("query")).expect_err("query should fail")
+    let failure = Arc::new(Mutex::new(None::<ErrorKind>));
+    let injected = failure.clone();
+    let link = intercept(hub.link(2), move |link, address, request, timeout| {
+        let kind = *injected.lock().unwrap();
+        kind.map_or_else(
+            || call(link, address, request, timeout),
+            |kind| Err(kind.into()),
+        )
+    });
+    let second = builder(2, &hub).cluster(link).join(["one"]).address("two");
+    let second = second
+        .start(Counter::default)
+        .and_then(await_start)
+        .unwrap();
+    await_vote(&second);
+    let fail_with = |kind| {
+        *failure.lock().unwrap() = Some(kind);
+        outcome(second.transfer_leadership(Some(second.id()))).unwrap_err()
     };
-    assert!(matches!(
-        fail_with(ErrorKind::ConnectionRefused),
-        ClientError::Unavailable(_)
-    ));
-    assert!(matches!(
-        fail_with(ErrorKind::Unsupported),
-        ClientError::Rejected(_)
-    ));
-    assert!(matches!(
+    for kind in [ErrorKind::ConnectionRefused, ErrorKind::Unsupported] {
+        let error = fail_with(kind);
+        assert!(matches!(error, TransferError::NotLeader { .. }), "{error}");
+    }
+    assert_eq!(
         fail_with(ErrorKind::ConnectionReset),
-        ClientError::Unknown(_)
-    ));
+        TransferError::TimedOut
+    );
 }
 
 #[test]
@@ -379,46 +339,12 @@ fn conformance_check_covers_requests() {
     assert!(denies_delivery.is_err_and(|requirement| requirement.contains("not delivered")));
 }
 
-/// A retried command is recognized by its checksum. Decoding and re-encoding a hash map can change
-/// the order of its entries, which would also change the checksum.
-#[test]
-fn client_retry_of_a_hash_map_is_recognized() {
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Maps(u64);
-    impl StateMachine for Maps {
-        type Command = std::collections::HashMap<u32, u32>;
-        type Response = u64;
-        fn apply(&mut self, _: Self::Command, _: &Context) -> u64 {
-            self.0 += 1;
-            self.0
-        }
-    }
-
-    let hub = MemoryCluster::new();
-    let replica = builder(1, &hub).members([(1, "one")]).start(Maps::default);
-    let _replica = replica.expect("replica should start");
-    let first_proposal = std::sync::Once::new();
-    let lossy = intercept(hub.link(9), move |link, address, request, timeout| {
-        let is_proposal = request.len() > 100;
-        let mut response = call(link, address, request, timeout);
-        if is_proposal {
-            first_proposal.call_once(|| response = Err(ErrorKind::TimedOut.into()));
-        }
-        response
-    });
-    let client = Client::<Maps>::with_cluster(["one"], lossy);
-    assert_eq!(
-        outcome(client.propose((0..99).map(|key| (key, key)).collect())),
-        Ok(1)
-    );
-}
-
 #[test]
 fn start_returns_while_the_transport_cannot_respond() {
     let (_watchdog, hub) = (Watchdog::new(), MemoryCluster::new());
     let _first = first(&hub);
     // As on a single-threaded executor, requests make no progress until the caller continues.
-    let executor = Arc::new(std::sync::Mutex::new(()));
+    let executor = Arc::new(Mutex::new(()));
     let (shared, busy) = (executor.clone(), executor.lock().unwrap());
     let link = intercept(hub.link(2), move |link, address, request, timeout| {
         drop(shared.lock());

@@ -38,11 +38,7 @@ impl Maintenance {
         }
         let task = self.task.clone();
         let job = Box::new(move || task.run());
-        if self
-            .pool
-            .as_ref()
-            .is_none_or(|it| it.submit(0, job).is_err())
-        {
+        if self.pool.as_ref().is_none_or(|pool| !pool.submit(0, job)) {
             self.task.run();
         }
     }

@@ -35,11 +35,14 @@ pub(super) fn find(config: &Config) -> Option<Member> {
     if !config.joins {
         return probe(config, FIRST_PROBE_TIMEOUT);
     }
-    let client = peers::client(config, peer_addresses(config));
     // This read barrier ensures that a peer has applied a recent `member add`. If no peer responds,
     // the error is reported when the replica starts.
-    client.timeout(JOIN_TIMEOUT).members().wait().ok()?;
-    probe(config, JOIN_TIMEOUT)
+    peers::read_barrier(
+        &peers::client(config),
+        &peer_addresses(config),
+        JOIN_TIMEOUT,
+    )
+    .then(|| probe(config, JOIN_TIMEOUT))?
 }
 
 /// Replaces the ID derived from the flags with the ID of `listed`.
@@ -119,13 +122,13 @@ fn stop_if_misidentified<M: RawStateMachine>(
 /// Returns the member that a cluster with a leader lists at this member's address. An entry with
 /// the configured ID takes precedence.
 fn probe(config: &Config, timeout: Duration) -> Option<Member> {
-    let replies = peers::probe(&peers::client(config, []), peer_addresses(config), timeout);
+    let replies = peers::client(config).status(&peer_addresses(config), timeout);
     let address = match &config.moved_to {
         Some(address) => address,
         None => authority("--initial-advertise-peer-urls", &config.peer_url).ok()?,
     };
     let is_here = |member: &&Member| is_same_endpoint(&member.address, address);
-    let with_leader = replies.iter().filter(|peer| peer.leader.is_some());
+    let with_leader = replies.iter().filter(|peer| peer.has_leader);
     let listed = with_leader.filter_map(|peer| Some((peer, peer.members.iter().find(is_here)?)));
     let (ours, foreign): (Vec<_>, Vec<_>) =
         listed.partition(|(peer, member)| may_take(config, peer, member, &replies));
@@ -159,9 +162,9 @@ fn may_take(
     is_expected || config.healing.enabled && (has_token || needs_no_token)
 }
 
-fn peer_addresses(config: &Config) -> impl Iterator<Item = &String> {
+fn peer_addresses(config: &Config) -> Vec<String> {
     let members = config.initial_members.iter();
     let others = members.filter(|member| member.id != config.id);
     let others = others.map(|member| &member.peer_address);
-    config.join_at.iter().chain(others)
+    config.join_at.iter().chain(others).cloned().collect()
 }

@@ -249,7 +249,7 @@ async fn serve_api(
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
-        let (api, peers) = (Arc::clone(&api), peers::client(config, []));
+        let (api, peers) = (Arc::clone(&api), peers::client(config));
         let reader = api.reader.clone();
         let is_dispensable = move || scrub::is_dispensable(&api.node.status(), &peers);
         tokio::spawn(scrub::run(reader, interval, is_dispensable));

@@ -5,13 +5,12 @@ use std::future::pending;
 use std::panic::resume_unwind;
 use std::time::Duration;
 
-use little_raft::Client;
-use little_raft::cluster::{Member, Membership, Witness};
-use little_raft::status::Status;
+use little_raft::cluster::{Member, Membership};
+use little_raft::status::{PeerProbe, Status};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
-use super::peers::{SLOW_PROBE, probe};
+use super::peers::SLOW_PROBE;
 use crate::store::{Reader, Revision, StoreError};
 
 /// The number of bytes that a scrub reads between pauses. This limits the scrub to 10 MB/s.
@@ -81,12 +80,12 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Returns whether the other members can keep committing without this one, and can replace its
 /// state. Blocks while it queries them.
-pub(super) fn is_dispensable(status: &Status, client: &Client<Witness>) -> bool {
+pub(super) fn is_dispensable(status: &Status, client: &PeerProbe) -> bool {
     let is_ready = |member: &&Member| {
-        let replies = probe(client, [&member.address], SLOW_PROBE);
+        let replies = client.status(std::slice::from_ref(&member.address), SLOW_PROBE);
         replies.iter().any(|peer| {
             peer.cluster == status.cluster_id
-                && peer.leader.is_some()
+                && peer.has_leader
                 && (member.witness || peer.applied >= status.applied)
         })
     };

@@ -156,9 +156,10 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let received = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        let client = little_raft::Client::<little_raft::cluster::Witness>::new([address]);
-        let status = client.timeout(TIMEOUT).status(address).wait();
-        status.expect("server should respond").cluster
+        let transport = little_raft::cluster::TcpCluster::new(Vec::new(), None);
+        let status =
+            little_raft::status::PeerProbe::new(transport).status(&[address.into()], TIMEOUT);
+        status.first().expect("server should respond").cluster
     });
     assert_eq!(received[0], received[1]);
 }
