@@ -10,12 +10,15 @@ use little_raft_archive::{Archive, RecoveryTarget, Settings};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let replica = Replica::builder(1)
-        .members([(1, "127.0.0.1:7191")])
-        .data_dir(dir.path().join("1"))
-        .start(Counter::default)?;
     // A directory, or a URL such as `s3://bucket/prefix`.
     let archive = Archive::open(&format!("{}/archive", dir.path().display()))?;
+    let builder = Replica::builder(1)
+        .members([(1, "127.0.0.1:7191")])
+        .data_dir(dir.path().join("1"));
+    // Never start empty while the archive has data.
+    let builder = archive.attach(builder, || "restore the archive".into());
+    let replica = builder.start(Counter::default)?;
+    replica.started().wait()?;
     let archiver = archive.write(&replica, Settings::default())?;
     replica.propose(1).wait()?;
     // The archive starts with its first snapshot.

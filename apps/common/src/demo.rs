@@ -80,11 +80,7 @@ fn flags(archive: &WriteArgs) -> Vec<OsString> {
         ("retention", time(archive.archive_retention)),
     ];
     let flag = |(name, value): (_, Option<_>)| Some([format!("--archive-{name}").into(), value?]);
-    let mut flags = Vec::from_iter(values.into_iter().filter_map(flag).flatten());
-    if archive.archive_restore_if_empty {
-        flags.push("--archive-restore-if-empty".into());
-    }
-    flags
+    values.into_iter().filter_map(flag).flatten().collect()
 }
 
 fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {

@@ -5,13 +5,9 @@ use std::io::{Write, stdout};
 
 use little_raft_archive::args::KeyArgs;
 
-use crate::replay::Restorable;
-
 /// The subcommands of `archive`.
 #[derive(clap::Subcommand, Clone, Debug)]
 pub enum ArchiveCommand {
-    /// Create the marker that --archive-restore-if-empty requires. Run it once per cluster
-    Init(Location),
     /// List the timelines in an archive and the points in time that can be restored
     List(Location),
     /// Download a whole archive, and check that no object is missing or corrupt
@@ -30,19 +26,15 @@ pub struct Location {
 }
 
 impl ArchiveCommand {
-    /// Initializes, lists or verifies the archive of the app `M`.
+    /// Lists or verifies the archive.
     ///
     /// # Errors
     /// Returns an error if the archive cannot be read or fails verification.
-    pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
+    pub fn run(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
-        let (Self::Init(location) | Self::List(location) | Self::Verify(location)) = self;
+        let (Self::List(location) | Self::Verify(location)) = self;
         let archive = location.key.open(&location.archive_url)?;
         let report = match self {
-            Self::Init(_) => {
-                archive.initialize(M::CLUSTER_NAME)?;
-                "the archive is initialized\n".into()
-            }
             Self::List(_) => archive.contents()?.to_string(),
             Self::Verify(_) => format!("{}no object is missing or corrupt\n", archive.verify()?),
         };

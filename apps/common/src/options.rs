@@ -7,7 +7,9 @@ use std::sync::Arc;
 use little_raft::error::StartError;
 use little_raft::raw::{DurableStateMachine, RawStateMachine};
 use little_raft::{Builder, Replica};
+use little_raft_archive::Staging;
 use little_raft_archive::args::WriteArgs;
+use little_raft_common::restore::RestoreCommand;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
@@ -15,7 +17,6 @@ use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
-use crate::restore::restore_if_empty;
 use crate::tls::{ClientTlsOptions, PeerTlsOptions};
 
 /// A running replica, its archive and its metrics.
@@ -89,10 +90,12 @@ impl ReplicaOptions {
         let archive = self.archive.open()?;
         let metrics = Metrics::new(&self.data_dir);
         let observer = Arc::clone(&metrics);
-        let source = archive
-            .as_ref()
-            .filter(|_| self.archive.archive_restore_if_empty);
-        let builder = restore_if_empty(source.map(|(archive, _)| archive), self.builder(name)?)?;
+        let mut builder = self.builder(name)?;
+        Staging::new(&self.data_dir).finish()?;
+        if let Some((archive, _)) = &archive {
+            let command = self.restore_command();
+            builder = archive.attach(builder, move || command.hint());
+        }
         let replica = start(builder.observer(move |event| observer.on_event(event)))?;
         replica.started().wait()?;
         let archiving = ArchiveHandle::start(archive, &replica)?;
@@ -136,6 +139,15 @@ impl ReplicaOptions {
             return Ok(builder.members(self.members.clone()));
         };
         Ok(builder.join(&self.join).address(address))
+    }
+
+    fn restore_command(&self) -> RestoreCommand {
+        let members = self.members.iter().map(|(id, at)| format!("{id}={at}"));
+        let flags = [
+            format!("--id={}", self.id),
+            format!("--members={}", Vec::from_iter(members).join(",")),
+        ];
+        RestoreCommand::new(&["restore"], &self.archive, &self.data_dir, flags)
     }
 
     /// Without this check, the state in an old data directory would appear to be empty.

@@ -4,7 +4,6 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use little_raft::error::ProposeError;
 use little_raft::status::Status;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -38,7 +37,6 @@ pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let reason = match timeout_at(deadline, probe()).await {
-            Ok(Ok(_)) if status().is_fenced => ProposeError::Fenced.to_string(),
             Ok(Ok(value)) if status().is_voter => return Ok(value),
             Ok(Ok(_)) => "the replica is not a voter yet".to_owned(),
             Ok(Err(error)) => error.to_string(),

@@ -6,9 +6,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use little_raft::Builder;
 use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use little_raft_archive::{Archive, RecoveryTarget, Staging, TimelineId, WorkDir};
+use little_raft_archive::{RecoveryTarget, Staging, TimelineId, WorkDir};
 use little_raft_tools::restore::Restoration;
 
 use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
@@ -125,26 +124,6 @@ impl RestoreOptions {
         }
         println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
     }
-}
-
-/// Restores an empty cluster from `archive` at startup. Fails if the data directory contains an
-/// incomplete restore that cannot be resumed.
-pub(crate) fn restore_if_empty<M: Restorable>(
-    archive: Option<&Archive>,
-    mut builder: Builder<M>,
-) -> Result<Builder<M>, Box<dyn Error>> {
-    if let Some(archive) = archive {
-        builder = archive.restore_if_empty(builder, |archive, member, dir| {
-            let (moment, _) = create(dir, member, |parent| {
-                let newest = RecoveryTarget::Newest;
-                Ok(ReplayedState::new(archive, newest, parent, M::check)?)
-            })?;
-            crate::log!("restored the state of {moment}");
-            Ok(())
-        })?;
-    }
-    Staging::new(&builder.member_dir()).finish()?;
-    Ok(builder)
 }
 
 /// Creates the data directory `dir` from the state that `replay` builds in a temporary directory.

@@ -74,7 +74,7 @@ fn main() -> ExitCode {
         Options::Demo(options) => options.run("jobs", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
-        Options::Archive(command) => command.run::<Machine>(),
+        Options::Archive(command) => command.run(),
         Options::Restore(options) => options.run::<Machine>(),
     })
 }

@@ -167,7 +167,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         }
         Options::Policy(options) => options.run().await?,
         Options::Admin(command) => block_in_place(|| command.run::<Machine>())?,
-        Options::Archive(command) => command.run::<Machine>()?,
+        Options::Archive(command) => command.run()?,
         Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
             query,

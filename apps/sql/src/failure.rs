@@ -93,7 +93,6 @@ impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::DiskFull => Self::new("SQLITE_FULL", error.to_string()),
-            ProposeError::Fenced => Self::new("SQLITE_READONLY", error.to_string()),
             ProposeError::Unknown(_) => Self::unknown(error),
             ProposeError::TooLarge { .. } => Self::new("SQLITE_TOOBIG", error.to_string()),
             _ => Self::no_leader(error),

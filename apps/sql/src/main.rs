@@ -91,7 +91,7 @@ fn main() -> ExitCode {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),
-        Options::Archive(command) => command.run::<Machine>(),
+        Options::Archive(command) => command.run(),
         Options::Restore(options) => options.run::<Machine>(),
         Options::Export(options) => options.run(),
     })

@@ -1,6 +1,6 @@
 //! The handle to an archive, and its options.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use object_store::ObjectStore;
@@ -26,34 +26,8 @@ pub struct Archive {
     pub(crate) since: Option<SystemTime>,
     /// The wall clock, which tests replace.
     pub(crate) wall: fn() -> SystemTime,
-    pub(crate) mode: RestoreMode,
-    /// How this replica would be restored, if it uses [`restore_if_empty`](Self::restore_if_empty).
-    pub(crate) bootstrap_mode: Arc<OnceLock<BootstrapMode>>,
-}
-
-/// How a restore creates its timeline.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RestoreMode {
-    Manual,
-    /// The timeline is not recorded.
-    ReadOnly,
-    /// All members have agreed to restore the source up to `segment` into the timeline `id`.
-    Automatic {
-        id: TimelineId,
-        segment: u64,
-    },
-}
-
-/// How a replica is configured to start if it has no data.
-#[derive(Clone, Debug)]
-pub(crate) enum BootstrapMode {
-    /// The replica is one of the initial members with these addresses.
-    Initial {
-        addresses: Vec<String>,
-        token: String,
-    },
-    /// The replica would try to join a running cluster.
-    Join,
+    /// Whether a restore leaves the new timeline unrecorded.
+    pub(crate) is_read_only: bool,
 }
 
 impl Archive {
@@ -92,16 +66,7 @@ impl Archive {
             before: None,
             since: None,
             wall: SystemTime::now,
-            mode: RestoreMode::Manual,
-            bootstrap_mode: Arc::default(),
-        }
-    }
-
-    /// Returns a handle whose requests are not retried, and can be canceled separately.
-    pub(crate) fn child(&self) -> Self {
-        Self {
-            bucket: self.bucket.child(),
-            ..self.clone()
+            is_read_only: false,
         }
     }
 

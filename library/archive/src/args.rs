@@ -33,10 +33,6 @@ pub struct WriteArgs {
     /// How far back point-in-time recovery is possible.
     #[arg(long, default_value = "14d", value_parser = duration)]
     pub archive_retention: Duration,
-    /// Restore the newest archived state if all initial members start with empty data directories.
-    /// If that is not possible, wait instead of starting empty. Run `archive init` once first.
-    #[arg(long, requires = "archive_url")]
-    pub archive_restore_if_empty: bool,
 }
 
 /// The flags for a command that reads an archive.

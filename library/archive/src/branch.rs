@@ -1,10 +1,8 @@
-//! Creates the timeline of a restored or recovered cluster, and fences the source of an automatic
-//! restore.
+//! Creates the timeline of a restored or recovered cluster.
 
-use crate::archive::{Archive, RestoreMode};
+use crate::archive::Archive;
 use crate::error::{ArchiveError, Result};
 use crate::names::TimelineId;
-use crate::segment::{ChainEnd, Segment};
 use crate::time::system_time;
 use crate::timeline::{Branch, Origin, Timeline};
 
@@ -19,70 +17,24 @@ impl Archive {
     /// # Errors
     /// Returns an error if a request to the store fails or the key is wrong.
     pub fn create_timeline(&self, revision: u64, headroom: u64) -> Result<Branch> {
-        self.record(None, None, revision, headroom)
+        self.record(None, revision, headroom)
     }
 
     /// Like [`create_timeline`](Self::create_timeline), for a restore.
     pub(crate) fn branch(&self, origin: Origin, revision: u64, headroom: u64) -> Result<Branch> {
-        match self.mode {
-            RestoreMode::Manual => self.record(None, Some(origin), revision, headroom),
-            RestoreMode::ReadOnly => self.derive_branch(&origin, revision, headroom),
-            RestoreMode::Automatic { id, segment } => {
-                self.fence(&origin, segment, id)?;
-                self.record(Some(id), Some(origin), revision, headroom)
-            }
-        }
-    }
-
-    /// Ends the source timeline after `segment`, which must be where the replay has ended. The
-    /// fence takes the name of the next segment, so either the source cluster or the restore fails.
-    fn fence(&self, origin: &Origin, segment: u64, id: TimelineId) -> Result<()> {
-        let end = self.replayed_end(origin)?;
-        if let Some(last) = end.filter(|end| end.name.number == segment) {
-            let end = ChainEnd {
-                name: last.next(),
-                fenced_by: Some(id),
-                ..last
-            };
-            let entries = Vec::new();
-            self.bucket.append(&Segment { end, entries }, || u64::MAX)?;
-        }
-        // Another member of the restored cluster may have written the fence.
-        let end = self.replayed_end(origin)?;
-        if end.is_some_and(|end| end.fenced_by == Some(id)) {
-            Ok(())
+        if self.is_read_only {
+            self.derive_branch(&origin, revision, headroom)
         } else {
-            Err(ArchiveError::Interrupted(
-                "the archive has changed during the restore",
-            ))
+            self.record(Some(origin), revision, headroom)
         }
     }
 
-    /// Returns the end of the source timeline, unless it has entries that were not replayed.
-    fn replayed_end(&self, origin: &Origin) -> Result<Option<ChainEnd>> {
-        let end = self.bucket.end(origin.timeline)?;
-        Ok(end.filter(|end| end.last.0.index == origin.index))
-    }
-
-    /// Records a timeline, unless the one with the `agreed` id exists already.
-    fn record(
-        &self,
-        agreed: Option<TimelineId>,
-        origin: Option<Origin>,
-        revision: u64,
-        headroom: u64,
-    ) -> Result<Branch> {
+    fn record(&self, origin: Option<Origin>, revision: u64, headroom: u64) -> Result<Branch> {
         // If two callers race, only one of them can create the timeline with the next number. The
         // other caller retries, and then takes the new timeline's revision into account.
         loop {
             let (timelines, mut highest) = (self.bucket.timelines()?, revision);
-            let mut new = Timeline::after(&timelines)?;
-            if let Some(id) = agreed {
-                if let Some(created) = timelines.iter().find(|other| other.id == id) {
-                    return Ok(created.branch());
-                }
-                (new.id, new.cluster) = (id, id.0);
-            } else if let Some(origin) = &origin {
+            if let Some(origin) = &origin {
                 self.check_first(origin, &timelines)?;
             }
             for other in &timelines {
@@ -92,7 +44,7 @@ impl Archive {
             let timeline = Timeline {
                 revision: highest.saturating_add(headroom),
                 origin: origin.clone(),
-                ..new
+                ..Timeline::after(&timelines)?
             };
             if self.bucket.create_as_owner(&timeline.path(), &timeline)? {
                 return Ok(timeline.branch());

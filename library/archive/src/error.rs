@@ -54,11 +54,6 @@ pub enum ArchiveError {
     /// The key is missing or wrong, or a key was given for an unencrypted archive.
     #[error("{0}")]
     KeyMismatch(&'static str),
-    /// The archive was [initialized](crate::Archive::initialize) with this cluster token instead.
-    #[error(
-        "the archive belongs to the cluster with the token {0:?}; use that token or another archive"
-    )]
-    TokenMismatch(String),
     /// An object is missing or corrupt.
     #[error("archive object {object} {what}")]
     Corrupt {

@@ -4,13 +4,12 @@
 //! replaying the entries after a snapshot reconstructs the state at any point in time. This works
 //! for any state machine.
 //!
+//! - [`Archive::attach`] prevents a cluster that has lost all of its disks from starting empty.
 //! - [`Archive::write`] archives a running cluster.
 //! - [`Archive::replay`] replays a new state machine up to a [`RecoveryTarget`], and
 //!   [`PastState::restore`] creates a new cluster from the result.
 //! - [`Archive::contents`] lists the time ranges that can be restored, and [`Archive::verify`]
 //!   checks that their objects are intact.
-//! - [`Archive::restore_if_empty`] restores a cluster at startup if it has lost all of its disks.
-//!   It requires an archive that was [initialized](Archive::initialize).
 //!
 //! Each cluster writes its own *timeline*, and a restored cluster starts a new one. See
 //! `library/examples/archive.rs` for a complete program.
@@ -24,12 +23,12 @@
 mod archive;
 #[cfg(feature = "clap")]
 pub mod args;
+mod attach;
 mod branch;
 mod bucket;
 mod catalog;
 mod chain;
 mod clock;
-mod empty_start;
 mod error;
 mod http;
 mod names;
@@ -39,6 +38,7 @@ mod request;
 mod seal;
 mod segment;
 mod snapshot;
+#[cfg(feature = "clap")]
 mod staging;
 mod summary;
 #[cfg(test)]
@@ -59,6 +59,7 @@ pub use crate::error::ArchiveError;
 pub use crate::names::TimelineId;
 pub use crate::read::{ArchivedEntry, PastState, RecoveryTarget};
 pub use crate::seal::Key;
+#[cfg(feature = "clap")]
 pub use crate::staging::Staging;
 pub use crate::summary::{Contents, Span, TimelineSummary};
 pub use crate::timeline::Branch;

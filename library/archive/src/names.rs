@@ -13,8 +13,6 @@ use crate::time::calendar;
 
 /// The directory that contains one record per timeline.
 pub(crate) const TIMELINES_DIR: &str = "histories";
-/// The object that identifies an initialized archive.
-pub(crate) const MARKER: &str = "marker";
 const INHERITED: &str = "_inherited";
 const TIME: &str = "%FT%H%M%S%.9fZ";
 
@@ -75,10 +73,6 @@ impl TimelineId {
 
     pub(crate) fn merged(self) -> String {
         format!("{self}/merged")
-    }
-
-    pub(crate) fn claims(self) -> String {
-        format!("{self}/claims")
     }
 
     pub(crate) fn snapshots(self) -> String {

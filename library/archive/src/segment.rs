@@ -6,7 +6,7 @@ use little_raft::storage::Entry;
 use little_raft_core::codec_struct;
 
 use crate::clock::ClockSample;
-use crate::names::{SegmentName, TimelineId};
+use crate::names::SegmentName;
 use crate::timeline::Timeline;
 
 #[derive(Clone, Debug)]
@@ -43,16 +43,11 @@ pub(crate) struct ChainEnd {
     /// A copy of the timeline's record, so that the timeline remains usable if the original record
     /// is lost.
     pub timeline: Timeline,
-    /// The timeline of the automatic restore that has ended this one. A segment with this field is
-    /// a *fence*. It has no entries, and no segment follows it.
-    pub fenced_by: Option<TimelineId>,
-    /// The hash of the cluster token.
-    pub token_hash: Option<u64>,
 }
 
 codec_struct! {
     Segment { end, entries }
-    ChainEnd { name, run, until, last, directories, revision, retention, idle_interval, clock, timeline, fenced_by, token_hash }
+    ChainEnd { name, run, until, last, directories, revision, retention, idle_interval, clock, timeline }
 }
 
 impl Segment {

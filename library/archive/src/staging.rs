@@ -10,6 +10,8 @@ use std::{fs, io};
 
 use little_raft_wal::{Disk, RealDisk};
 
+use crate::work_dir::WorkDir;
+
 const RESTORING: &str = "restoring";
 
 /// The staging area of a restore, which fills a data directory completely or not at all.
@@ -57,18 +59,15 @@ impl<'a> Staging<'a> {
 
     /// Restores a missing or empty data directory, in a command that exits afterward. `fill` must
     /// create the directory that it receives, and may put temporary files next to it. They are
-    /// removed as by a [`WorkDir`](crate::WorkDir). A dry run discards the result as well.
+    /// removed as by a [`WorkDir`]. A dry run discards the result as well.
     ///
     /// # Errors
     /// Returns the error of `fill`, or an error if the data directory is in use or not writable.
-    #[cfg(feature = "clap")]
     pub fn restore<T, E: From<io::Error>>(
         &self,
         is_dry_run: bool,
         fill: impl FnOnce(&Path) -> Result<T, E>,
     ) -> Result<T, E> {
-        use crate::work_dir::WorkDir;
-
         let failed = |error| self.explain(error);
         self.check_unused()?;
         if is_dry_run {
@@ -94,7 +93,6 @@ impl<'a> Staging<'a> {
     }
 
     /// Checks that the data directory contains at most an uncommitted restore.
-    #[cfg(feature = "clap")]
     fn check_unused(&self) -> io::Result<()> {
         // A freshly formatted volume contains `lost+found`.
         let is_data = |file: io::Result<fs::DirEntry>| {
@@ -112,33 +110,27 @@ impl<'a> Staging<'a> {
         }
     }
 
-    #[cfg(feature = "clap")]
     fn explain(&self, error: io::Error) -> io::Error {
         let dir = self.data_dir.display();
         io::Error::new(error.kind(), format!("cannot create {dir}: {error}"))
     }
 
     /// Returns the path at which to create the restored directory.
-    pub(crate) fn begin(&self) -> io::Result<PathBuf> {
-        self.discard()?;
+    fn begin(&self) -> io::Result<PathBuf> {
+        RealDisk.remove_dir(&self.root)?;
         RealDisk.create_dir(&self.partial)?;
         Ok(self.target())
     }
 
-    /// Removes an uncommitted restore.
-    pub(crate) fn discard(&self) -> io::Result<()> {
-        RealDisk.remove_dir(&self.root)
-    }
-
     /// Commits and installs the restored directory, whose files must already be synced.
-    pub(crate) fn commit(&self) -> io::Result<()> {
+    fn commit(&self) -> io::Result<()> {
         sync_dir(&self.target())?;
         fs::rename(self.target(), &self.complete)?;
         self.resume()
     }
 
     /// Installs the files of a committed restore, if there is one.
-    pub(crate) fn resume(&self) -> io::Result<()> {
+    fn resume(&self) -> io::Result<()> {
         if self.complete.try_exists()? {
             RealDisk.remove_dir(&self.partial)?;
             let data_dir = self.data_dir.canonicalize()?;
@@ -161,4 +153,21 @@ impl<'a> Staging<'a> {
 
 fn sync_dir(dir: &Path) -> io::Result<()> {
     RealDisk.sync_dir(dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn committed_restore_is_completed_after_a_crash() {
+        let dir = tempfile::tempdir().unwrap();
+        let staging = Staging::new(dir.path());
+        fs::create_dir_all(&staging.complete).unwrap();
+        fs::write(dir.path().join("moved"), "").unwrap();
+        fs::write(staging.complete.join("staged"), "").unwrap();
+        staging.finish().unwrap();
+        assert!(dir.path().join("moved").exists() && dir.path().join("staged").exists());
+        assert!(!staging.root.exists());
+    }
 }

@@ -42,13 +42,11 @@ pub(crate) struct Origin {
     pub first: ReplicaId,
     /// The position after which the log of the restored cluster starts.
     pub begin: LogId,
-    /// Whether the restore has fenced its source.
-    pub is_automatic: bool,
 }
 
 codec_struct! {
     Timeline { number, id, cluster, opened, revision, origin }
-    Origin { timeline, snapshot, index, time, members, first, begin, is_automatic }
+    Origin { timeline, snapshot, index, time, members, first, begin }
 }
 
 /// A new timeline for a restored or recovered cluster.

@@ -151,8 +151,6 @@ pub enum Change {
     /// Demotes a member that has lost its data to a learner until it has caught up. The position is
     /// that of the last entry remaining in the member's log.
     Readmit(ReplicaId, LogId),
-    /// Sets [`Membership::is_fenced`](crate::Membership::is_fenced).
-    Fence,
 }
 
 /// The state that a replica loads from storage at startup.

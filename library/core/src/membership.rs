@@ -35,7 +35,6 @@ impl Membership {
             timing: None,
             instance: None,
             token_hash: None,
-            is_fenced: false,
         }
     }
 
@@ -113,7 +112,6 @@ impl Membership {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
             }
-            Change::Fence => self.is_fenced = true,
             Change::Readmit(id, _) => {
                 let member = self.member_mut(*id)?;
                 if member.next_role == Some(Role::Voter) {

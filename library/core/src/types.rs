@@ -258,8 +258,6 @@ pub struct Membership {
     pub instance: Option<InstanceId>,
     /// The hash of the cluster token, which the first leader or a restore sets.
     pub token_hash: Option<u64>,
-    /// Whether another cluster has replaced this one, which therefore rejects proposals.
-    pub is_fenced: bool,
 }
 
 /// The identity of a replica. It is stored next to the log and checked before anything else is

@@ -3,7 +3,6 @@
 pub use little_raft_core::message::MessageClass;
 pub use little_raft_core::{Codec, InstanceId, Member, Membership, Message, ReplicaId, Role};
 
-pub use crate::builder::initial_member::InitialMember;
 pub use crate::members::MemberChange;
 #[cfg(feature = "net")]
 pub use crate::transport::TcpCluster;

@@ -157,10 +157,6 @@ impl MemberChange {
         self.with(Change::SetTiming(timing))
     }
 
-    pub(crate) fn fence(self) -> Self {
-        self.with(Change::Fence)
-    }
-
     /// Rejects the change unless the membership still has this
     /// [version](crate::status::Status::members_version). The version also increases without a
     /// request, for example when a new member first responds.

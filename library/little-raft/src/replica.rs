@@ -410,16 +410,6 @@ impl<M: RawStateMachine> Replica<M> {
         self.change_members(MemberChange::new().set_timing(timing))
     }
 
-    /// Makes all replicas reject proposals with [`ProposeError::Fenced`], because another cluster
-    /// has replaced this one. Reads still work. The fence survives restarts, and only quorum-loss
-    /// recovery removes it.
-    ///
-    /// # Errors
-    /// Returns an error in the same cases as [`change_members`](Self::change_members).
-    pub fn fence(&self) -> Pending<Membership, MembersError> {
-        self.change_members(MemberChange::new().fence())
-    }
-
     /// Applies a [`MemberChange`] through any replica, and returns the new membership once the
     /// change is committed and all new voters have been promoted.
     ///

@@ -24,16 +24,14 @@ mod staging;
 mod status;
 mod storage;
 
-pub use bootstrap::{Bootstrap, Directory, ForeignPeers, Settings, is_token_of};
+pub use bootstrap::{Bootstrap, BootstrapCheck, Directory, ForeignPeers, Settings};
 pub use corruption::Corruption;
 pub use input::NodeInput;
 pub use jobs::Job;
 pub use lifecycle::{Host, Node, Step};
 pub use peer::{Demotion, PeerReply, SLOW_PROBE};
 pub use random::random;
-pub use repair::{
-    CORRUPT_DATA, MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer,
-};
+pub use repair::{MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer};
 pub use running::Running;
 pub use staging::staged;
 pub use status::{ApplyError, Follower, SharedStatus, Status};

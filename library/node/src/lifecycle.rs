@@ -40,6 +40,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// The maximum time by which unresponsive peers delay the first start. If they are merely distant,
 /// the running replica finds them, and restarts with a longer timeout.
 const FIRST_PROBE: Duration = Duration::from_secs(1);
+/// The interval between two attempts to start while the bootstrap check fails.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The resources that a driver provides to a [`Node`].
 #[allow(clippy::missing_errors_doc)]
@@ -116,6 +118,8 @@ pub enum Step {
     Continue,
     /// An engine is running.
     Started,
+    /// The [check](Bootstrap::check) forbids a bootstrap, for this reason. The next step retries.
+    Blocked(String),
     /// A repair has begun.
     FoundCorruption,
     /// The repair is waiting for peers, for this reason. The next step follows after the delay.
@@ -295,13 +299,27 @@ impl<M: RawStateMachine> Node<M> {
         if is_empty && host.has_existing_state() && !bootstrap.may_import() {
             return Err(StartError::ExistingState);
         }
-        if let Some(time) = bootstrap.listen_time(&stored) {
+        let listen = |time| {
             let sources = host.listen(time).into_iter();
             sources.for_each(|address| bootstrap.foreign_peers.add(address));
+        };
+        if let Some(time) = bootstrap.listen_time(&stored) {
+            listen(time);
         }
         let peers = host.probe(&bootstrap.addresses_to_probe(&stored), self.probe_timeout)?;
+        let decision = match bootstrap.decide(&stored, &peers) {
+            Ok(decision) => decision,
+            Err(reason) => {
+                // A sole initial member learns the addresses of its peers only from their pings.
+                listen(CHECK_INTERVAL);
+                self.probe_timeout = SLOW_PROBE;
+                self.state = State::Discovering(machine, storage, Box::new(stored));
+                return Ok(Step::Blocked(reason));
+            }
+        };
         let (directory_id, join) = (host.new_directory_id(), || host.join());
-        let expected = bootstrap.identify(&mut stored, &peers, repairer, directory_id, join)?;
+        let expected =
+            bootstrap.identify(decision, &mut stored, &peers, repairer, directory_id, join)?;
         let (now, import) = (host.now(), bootstrap.import_token());
         let opened = StartingReplica::open_with(storage, &expected, &mut machine, now, import);
         let replica = match opened {

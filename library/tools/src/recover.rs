@@ -208,8 +208,7 @@ pub fn recover_cluster_in(
         return found.finish();
     }
     let own = found.own()?;
-    // A sole voter needs no recovery, except to remove a fence.
-    if found.is_alone() && !found.survivor.membership.is_fenced {
+    if found.is_alone() {
         return if found.log.is_recovered() {
             Ok(found.recovered(own))
         } else {
@@ -363,7 +362,6 @@ impl LockedDirectory {
             timing: self.survivor.membership.timing,
             instance: None,
             token_hash: self.survivor.membership.token_hash,
-            is_fenced: false,
         };
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.

@@ -5,5 +5,6 @@ pub mod environment;
 pub mod metrics;
 pub mod recover;
 pub mod reserve;
+pub mod restore;
 pub mod timing;
 pub mod tls;

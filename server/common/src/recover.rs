@@ -88,7 +88,9 @@ fn last_other_timeline(contents: &Contents, cluster: u64) -> Option<(SystemTime,
     ends.max_by_key(|(time, _)| *time)
 }
 
-/// Compares the survivor with the last archived entry of its own cluster.
+/// Compares the survivor with the last archived entry of its own cluster. Returns `None` if the
+/// survivor has all archived writes but a later timeline exists, because the better choice then
+/// depends on whether that timeline's cluster has replaced this one.
 fn advice(
     survivor: &Survivor,
     entry: &ArchivedEntry,
@@ -97,12 +99,7 @@ fn advice(
 ) -> Option<String> {
     // Archived entries are committed, so they replace the survivor's entries of earlier terms.
     let order = |position: LogId| (position.term, position.index);
-    if let Some(successor) = entry.fenced_by {
-        Some(format!(
-            "This cluster was replaced by a restored one, whose writes this replica lacks. To keep \
-             them, do not recover; that cluster's timeline is {successor}."
-        ))
-    } else if order(entry.position) > order(survivor.last) {
+    if order(entry.position) > order(survivor.last) {
         Some(format!(
             "The archive is newer than this replica. To keep its writes, do not recover; instead, \
              run `{restore} --from-timeline {}`.",

@@ -154,14 +154,3 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Snapshots or deletions in the archive keep failing; check the leader's log"
-      - alert: LittleRaftArchiveRestoreBlocked
-        expr: max by (job) (little_raft_archive_is_restore_blocked) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "The cluster could not be restored automatically; check the members' logs"
-      - alert: LittleRaftArchiveFenced
-        expr: max by (job) (little_raft_archive_is_fenced) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "The cluster rejects writes, because a restored cluster has replaced it"

@@ -156,14 +156,10 @@ tests:
             exp_annotations:
               summary: "Nothing has been archived since 1970-01-01 00:04:00 +0000 UTC; check the members' logs"
 
-  - name: the archive has further problems from the fifth minute
+  - name: archive maintenance fails from the fifth minute
     interval: 1m
     input_series:
       - series: little_raft_archive_is_maintenance_failing{job="little-raft", instance="a"}
-        values: 0x4 1x20
-      - series: little_raft_archive_is_restore_blocked{job="little-raft", instance="a"}
-        values: 0x4 1x20
-      - series: little_raft_archive_is_fenced{job="little-raft", instance="a"}
         values: 0x4 1x20
     alert_rule_test:
       - alertname: LittleRaftArchiveMaintenanceFailing
@@ -174,19 +170,3 @@ tests:
           - exp_labels: {severity: warning, job: little-raft}
             exp_annotations:
               summary: "Snapshots or deletions in the archive keep failing; check the leader's log"
-      - alertname: LittleRaftArchiveRestoreBlocked
-        eval_time: 4m
-      - alertname: LittleRaftArchiveRestoreBlocked
-        eval_time: 21m
-        exp_alerts:
-          - exp_labels: {severity: warning, job: little-raft}
-            exp_annotations:
-              summary: "The cluster could not be restored automatically; check the members' logs"
-      - alertname: LittleRaftArchiveFenced
-        eval_time: 4m
-      - alertname: LittleRaftArchiveFenced
-        eval_time: 21m
-        exp_alerts:
-          - exp_labels: {severity: critical, job: little-raft}
-            exp_annotations:
-              summary: "The cluster rejects writes, because a restored cluster has replaced it"

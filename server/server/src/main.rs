@@ -118,7 +118,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {
-        ["init", "list", "verify", "deletions"]
+        ["list", "verify", "deletions"]
             .into_iter()
             .fold(archive, hide)
     })

@@ -166,10 +166,6 @@ impl Node {
     ) -> Result<Vec<LeaseTime>, Status> {
         let (count, started_at) = (ids.len(), Instant::now());
         let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
-        // The holder must notice that the restored cluster is about to expire its lease.
-        if keeps_alive && self.status().is_fenced {
-            return Err(propose_error_status(ProposeError::Fenced));
-        }
         loop {
             let answer = self.replica.query_leader(query.clone()).await;
             let times = LeaseAnswer::decode(answer.map_err(read_error_status)?)
@@ -422,7 +418,6 @@ pub fn propose_error_status(error: ProposeError) -> Status {
         ProposeError::Busy => too_many_requests(),
         ProposeError::DiskFull => log_full(),
         ProposeError::ApplyPaused => Status::unavailable(format!("etcdserver: {error}")),
-        ProposeError::Fenced => Status::failed_precondition(format!("etcdserver: {error}")),
         ProposeError::TooLarge { .. } => rejected(Rejection::TooLarge),
         ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),

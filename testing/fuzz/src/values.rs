@@ -93,7 +93,6 @@ pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
 pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     Ok(Membership {
         token_hash: optional(u, number)?,
-        is_fenced: false,
         version: number(u)?,
         members: list(u, member)?,
         timing: optional(u, timing)?,

@@ -244,16 +244,16 @@ def recover_from_quorum_loss(acknowledged):
     print("ok: one replica recovers from quorum loss, and admits another")
 
 
-def lose_cluster(followers):
+def lose_cluster():
     """Stops host 3 as the leader, so that it archives its last writes, and deletes all data."""
     until("a restorable archive", lambda: admin(f"restore {ARCHIVE} --dry-run"))
     move_leader(3)
-    stop([3] + followers)
+    stop([3, 6])
     shell(f"rm -rf {data_dir('*')}")
 
 
-def restore_manually(acknowledged):
-    lose_cluster(followers=[6])
+def restore_from_archive(acknowledged):
+    lose_cluster()
     shell(f"{NAME} archive verify --archive-url {ARCHIVE}")
     members = re.search("LITTLE_RAFT_MEMBERS=(.*)", GUIDE)[1]
 
@@ -263,18 +263,10 @@ def restore_manually(acknowledged):
     timeline = re.search(r"--timeline \w+", restore(1))[0]
     for host in [2, 3]:
         restore(host, timeline)
-    shell(f"{NAME} archive init --archive-url {ARCHIVE}")
     for host in [1, 2, 3]:
-        start(host, extra=f"LITTLE_RAFT_ARCHIVE_URL={ARCHIVE}\nLITTLE_RAFT_ARCHIVE_RESTORE_IF_EMPTY=true\n")
+        start(host, extra=f"LITTLE_RAFT_ARCHIVE_URL={ARCHIVE}\n")
     check_cluster([1, 2, 3], acknowledged)
     print("ok: a directory archive is written and restored")
-
-
-def restore_automatically(acknowledged):
-    lose_cluster(followers=[1, 2])
-    shell(f"systemctl start {NAME}-{{1,2,3}}")
-    check_cluster([1, 2, 3], acknowledged)
-    print("ok: an empty cluster restores itself")
 
 
 def main():
@@ -290,8 +282,7 @@ def main():
         acknowledged = grow_and_shrink()
         reject_unauthenticated()
         recover_from_quorum_loss(acknowledged)
-        restore_manually(acknowledged)
-        restore_automatically(acknowledged)
+        restore_from_archive(acknowledged)
     except BaseException:
         print(shell(f"journalctl --no-pager -n 100 -u '{NAME}-*'"))
         raise

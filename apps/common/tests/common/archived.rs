@@ -131,27 +131,44 @@ impl Archived {
         }
     }
 
-    /// Verifies the archive once it has all writes. Then stops the replicas, deletes their data
-    /// directories, and restarts them with `--archive-restore-if-empty`.
+    /// Verifies the archive once it has all writes, and then deletes all data. The replicas must
+    /// refuse to start empty, and are restored with the commands that they log.
     pub fn lose_all_disks(&self, replicas: Vec<Program>) -> Vec<Program> {
         self.moment();
         self.run(&["archive", "verify", "--archive-url=archive"])
             .expect("archive should be intact");
-        self.run(&["archive", "init"])
-            .expect("archive should be initialized");
         drop(replicas);
-        for id in 1..=self.size {
-            fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
+        (1..=self.size).for_each(|id| self.wipe(id));
+        let waiting = self.serve(&[]);
+        let commands = Vec::from_iter(waiting.iter().map(logged_restore_command));
+        drop(waiting);
+        let mut timeline = String::new();
+        for command in commands {
+            let printed = outcome(Command::new("sh").args(["-c", &(command + &timeline)]));
+            let printed = printed.expect("logged command should succeed");
+            if let Some((_, rest)) = printed.split_once("--timeline ") {
+                timeline = format!(" --timeline {}", &rest[..16]);
+            }
         }
-        let replicas = self.serve(&["--archive-restore-if-empty"]);
-        for replica in &replicas {
-            eventually(|| {
-                let log = replica.log();
-                log.contains("has started").then_some(()).ok_or(log)
-            });
-        }
-        self.await_snapshot();
-        replicas
+        self.start(&[])
+    }
+
+    /// Deletes the data directory and the member file of a replica.
+    pub fn wipe(&self, id: u64) {
+        fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
+        // A sole member has no member file.
+        drop(fs::remove_file(self.path(&format!("{id}.member"))));
+    }
+
+    /// Bootstraps a sole replica without the archive, so that the archive is not checked.
+    pub fn bootstrap_without_archive(&self) {
+        let mut command = self.command(&["serve"]);
+        command.env_remove("LITTLE_RAFT_ARCHIVE_URL");
+        let replica = Program::serve(command.args(self.member(1)));
+        eventually(|| {
+            let log = replica.log();
+            log.contains("has started").then_some(()).ok_or(log)
+        });
     }
 
     pub fn restore_one(&self, id: u64, flags: &[&str]) -> Result<String, String> {
@@ -184,6 +201,17 @@ impl Archived {
         let members = self.members.clone();
         [format!("--id={id}"), members, format!("--data-dir={id}")]
     }
+}
+
+/// Waits until a replica refuses to start empty, and returns the restore command that it logs.
+fn logged_restore_command(replica: &Program) -> String {
+    eventually(|| {
+        let log = replica.log();
+        assert!(!log.contains("has started"), "{log}");
+        let rest = log.split_once("For this member, run `");
+        let command = rest.and_then(|(_, rest)| Some(rest.split_once('`')?.0.to_owned()));
+        command.ok_or(log)
+    })
 }
 
 fn outcome(command: &mut Command) -> Result<String, String> {

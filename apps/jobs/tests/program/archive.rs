@@ -29,6 +29,7 @@ fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
     cluster.moment();
     drop(jobs);
     fs::remove_dir_all(cluster.path("1")).unwrap();
+    cluster.bootstrap_without_archive();
     let _empty = cluster.serve(&[]);
 
     let restore = ["restore", "archive", "--dry-run"];
@@ -148,7 +149,7 @@ fn failed_restore_leaves_no_usable_data_directory() {
 }
 
 #[test]
-fn empty_cluster_is_restored_repeatedly_but_a_wiped_replica_rejoins() {
+fn wiped_cluster_needs_a_restore_but_a_wiped_replica_rejoins() {
     let cluster = Archived::new(JOBS, 3);
     let mut jobs = cluster.start(&[]);
     for id in 1..=2 {
@@ -162,10 +163,9 @@ fn empty_cluster_is_restored_repeatedly_but_a_wiped_replica_rejoins() {
         }
     }
     drop(jobs.remove(0));
-    fs::remove_dir_all(cluster.path("1")).unwrap();
-    let wiped = cluster.serve_one(1, &["--archive-restore-if-empty"]);
+    cluster.wipe(1);
+    let wiped = cluster.serve_one(1, &[]);
     assert!(send_request(&wiped, "peek 2").starts_with("FOUND"));
-    assert!(wiped.log().contains("a peer has the data"));
 }
 
 #[test]

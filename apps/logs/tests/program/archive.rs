@@ -49,7 +49,7 @@ fn restore_discards_lines_after_the_chosen_time() {
 }
 
 #[test]
-fn empty_cluster_is_restored_at_startup() {
+fn wiped_cluster_logs_a_working_restore_command() {
     let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
     let logs = cluster.start(&[]);
     push(&logs[0], "old");

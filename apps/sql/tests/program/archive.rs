@@ -173,6 +173,7 @@ fn only_the_operator_may_restore() {
 #[test]
 fn archive_failure_is_reported_and_does_not_block_writes() {
     let cluster = Archived::new(SQL, 1);
+    cluster.bootstrap_without_archive();
     fs::write(cluster.path("archive"), "no directory").expect("file should be writable");
     let sql = &cluster.serve(&[])[0];
     create(sql, "ada");
@@ -194,7 +195,7 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
 }
 
 #[test]
-fn empty_cluster_is_restored_at_startup() {
+fn wiped_cluster_logs_a_working_restore_command() {
     let cluster = Archived::new(SQL, 3);
     let sql = cluster.start(&[]);
     create(&sql[0], "ada");

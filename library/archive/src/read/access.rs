@@ -2,7 +2,7 @@
 
 use object_store::PutMode;
 
-use crate::archive::{Archive, RestoreMode};
+use crate::archive::Archive;
 use crate::error::{ArchiveError, Result};
 use crate::names::TIMELINES_DIR;
 
@@ -14,7 +14,7 @@ impl Archive {
     /// is derived from the restored state, so members that were restored to different states reject
     /// each other's connections.
     pub fn read_only(mut self) -> Self {
-        self.mode = RestoreMode::ReadOnly;
+        self.is_read_only = true;
         self
     }
 
@@ -33,7 +33,7 @@ impl Archive {
     pub fn check_writable(&self) -> Result<()> {
         let bucket = &self.bucket;
         // A mistyped URL must not create a directory.
-        if matches!(self.mode, RestoreMode::ReadOnly) || bucket.dirs("")?.is_empty() {
+        if self.is_read_only || bucket.dirs("")?.is_empty() {
             return Ok(());
         }
         let name = format!("{TIMELINES_DIR}/write-check");

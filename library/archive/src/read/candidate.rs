@@ -150,9 +150,6 @@ impl Candidate {
     /// restored from the last entry of `other`, and the cluster of `other` has not run since the
     /// restore.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
-        if other.end.fenced_by == Some(self.id) {
-            return true;
-        }
         let origin = self.end.timeline.origin.as_ref();
         origin.is_some_and(|source| {
             source.timeline == other.id && source.index >= other.end.last.0.index
@@ -164,11 +161,9 @@ impl Candidate {
     /// of an idle cluster is considered to have ended only once its next segment is overdue.
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let timeline = &self.end.timeline;
-        let is_fenced_before =
-            other.end.fenced_by.is_some() && other.end.timeline.number < timeline.number;
-        let has_ended_before =
-            system_time(timeline.opened) >= other.ended() && other.overdue_at() <= now;
-        timeline.origin.is_some() && (is_fenced_before || has_ended_before)
+        timeline.origin.is_some()
+            && system_time(timeline.opened) >= other.ended()
+            && other.overdue_at() <= now
     }
 
     /// Returns the time by which a running cluster adds another segment, even if it is idle.

@@ -23,8 +23,6 @@ pub struct ArchivedEntry {
     pub position: LogId,
     /// The time up to which the timeline is complete, according to the leader's wall clock.
     pub time: SystemTime,
-    /// The timeline of the automatically restored cluster that has replaced this one, if any.
-    pub fenced_by: Option<TimelineId>,
 }
 
 impl Archive {
@@ -44,7 +42,6 @@ impl Archive {
                     timeline: timeline.id,
                     position: found.end.last.0,
                     time: found.ended(),
-                    fenced_by: found.end.fenced_by,
                 });
             }
         }

@@ -10,7 +10,6 @@ mod past;
 mod replay;
 mod target;
 
-pub(crate) use self::candidate::Candidate;
 pub use self::contents::ArchivedEntry;
 pub use self::past::PastState;
 pub use self::target::RecoveryTarget;

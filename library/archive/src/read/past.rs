@@ -8,7 +8,7 @@ use little_raft_tools::RecoverError;
 use little_raft_tools::replay::Replay;
 use little_raft_tools::restore::Restoration;
 
-use crate::archive::{Archive, RestoreMode};
+use crate::archive::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SnapshotName, TimelineId};
@@ -108,7 +108,6 @@ impl<M: RawStateMachine> PastState<M> {
             members: member.members_hash(),
             first: member.replica(),
             begin: member.machine_at().0,
-            is_automatic: matches!(self.archive.mode, RestoreMode::Automatic { .. }),
         };
         let has_members = |other: &Origin| other.members == origin.members;
         let branch = match &self.started_timeline {

@@ -1,11 +1,11 @@
 //! Tests with in-memory clusters and an in-memory archive.
 
 mod archiver;
+mod attach;
 mod choice;
 mod clocks;
 mod compaction;
 mod directory;
-mod empty_start;
 mod failures;
 mod generations;
 mod http;
@@ -112,6 +112,7 @@ impl Member {
 
     fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {
         let replica = builder.start(List::default).expect("replica should start");
+        replica.started().wait().expect("replica should start");
         Self::of(replica, archive, settings)
     }
 

@@ -4,7 +4,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use little_raft::raw::LogId;
 use little_raft_core::{Entry, EntryKind};
-use little_raft_tools::restore::Restoration;
 
 use super::store::Fault;
 use super::*;
@@ -86,8 +85,6 @@ impl Simulated {
             idle_interval: 10 * SECOND,
             clock: ClockSample::in_sync(START),
             timeline,
-            fenced_by: None,
-            token_hash: None,
         };
         let (id, states) = (end.timeline.id, vec![(START, 0)]);
         let simulated = Self {
@@ -210,12 +207,6 @@ impl Simulated {
         let target = RecoveryTarget::At(system_time(time));
         let past = self.archive.replay(|| Ok(Digest(0)), target).unwrap();
         assert_eq!(past.machine().0, self.state_at(time), "at {time}");
-    }
-
-    /// Restores the newest state for one member, and returns the id of the new timeline.
-    pub fn branch(archive: &Archive, member: &Restoration) -> Result<TimelineId> {
-        let past = archive.replay(|| Ok(Digest(0)), RecoveryTarget::Newest)?;
-        Ok(past.branch(member.clone(), 0, 0)?.1.id)
     }
 
     /// Returns the sorted names of the objects that contain `pattern`.

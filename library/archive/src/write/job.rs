@@ -10,7 +10,6 @@ use little_raft::status::State;
 use tokio_util::sync::CancellationToken;
 
 use super::status::Progress;
-use crate::archive::Archive;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 
@@ -44,8 +43,6 @@ impl Default for Settings {
 /// The state of the archiver's background thread.
 pub(super) struct Job<M: RawStateMachine> {
     pub bucket: Bucket,
-    /// The archive, for lookups.
-    pub archive: Archive,
     pub replica: Replica<M>,
     pub settings: Settings,
     pub revision: fn(&M) -> u64,
@@ -99,5 +96,5 @@ impl<M: RawStateMachine> Job<M> {
 /// Returns whether the replica is responsible for writing the archive.
 pub(super) fn leads<M: RawStateMachine>(replica: &Replica<M>) -> bool {
     let status = replica.status();
-    status.state == State::Leader && status.stopped.is_none() && !status.is_fenced
+    status.state == State::Leader && status.stopped.is_none()
 }

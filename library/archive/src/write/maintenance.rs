@@ -1,5 +1,4 @@
-//! The writer's periodic background work: merging segments, checking for missing objects, and
-//! checking that an automatic restore would succeed.
+//! The writer's periodic background work: merging segments, and checking for missing objects.
 
 use little_raft::raw::RawStateMachine;
 
@@ -7,8 +6,7 @@ use super::job::Job;
 use super::merge::merge;
 use super::status::{Progress, Work};
 use super::task::Task;
-use crate::archive::{Archive, BootstrapMode};
-use crate::empty_start::source::Obstacle;
+use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 use crate::names::SnapshotName;
 use crate::segment::ChainEnd;
@@ -50,23 +48,18 @@ impl Maintenance {
                 return Ok(findings);
             }
         }
-        let (end, mut archive, progress) = (end.clone(), job.archive.clone(), job.progress.clone());
+        let (end, progress) = (end.clone(), job.progress.clone());
         let task = Task::start("archive-merge", &job.bucket, move |bucket| {
-            archive.bucket = bucket;
-            let findings = run(&archive, &end, &progress);
-            if is_restorable {
-                check_restore(&archive, &end, &progress);
-            }
-            findings
+            run(&bucket, &end, &progress)
         })?;
         self.latest = Some((current, task));
         Ok(None)
     }
 }
 
-fn run(archive: &Archive, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
+fn run(bucket: &Bucket, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
     let (timeline, mut findings) = (end.timeline.id, Findings::default());
-    match merge(&archive.bucket, timeline, end.name, &mut findings) {
+    match merge(bucket, timeline, end.name, &mut findings) {
         Ok(()) => progress.finished(Work::Merging, None),
         Err(ArchiveError::Interrupted(_)) => {}
         Err(error) => {
@@ -74,27 +67,10 @@ fn run(archive: &Archive, end: &ChainEnd, progress: &Progress) -> Option<Finding
             progress.finished(Work::Merging, Some(&error));
         }
     }
-    match archive
-        .bucket
-        .find_missing(timeline, end.name, &mut findings)
-    {
+    match bucket.find_missing(timeline, end.name, &mut findings) {
         Ok(()) => return Some(findings),
         Err(ArchiveError::Interrupted(_)) => {}
         Err(error) => tracing::warn!("cannot check the archive, retrying later: {error}"),
     }
     None
-}
-
-/// Checks that an empty start would restore this timeline.
-fn check_restore(archive: &Archive, end: &ChainEnd, progress: &Progress) {
-    let Some(BootstrapMode::Initial { token, .. }) = archive.bootstrap_mode.get() else {
-        return;
-    };
-    progress.checked_restore(match archive.source(token) {
-        Ok(Some(source)) if source.id == end.timeline.id => None,
-        Ok(_) => Some("the archive's newest timeline belongs to another cluster".into()),
-        // An outage is reported as a lag.
-        Err(Obstacle::Archive(ArchiveError::Store { .. } | ArchiveError::Interrupted(_))) => return,
-        Err(obstacle) => Some(obstacle.to_string()),
-    });
 }

@@ -17,13 +17,11 @@ mod writer;
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::future::join;
 use little_raft::Replica;
 use little_raft::raw::RawStateMachine;
 use little_raft_core::Backoff;
-use little_raft_engine::identity::canonical_address;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;
@@ -33,7 +31,7 @@ use self::status::Progress;
 pub use self::status::Status;
 use self::task::Task;
 use self::writer::Writer;
-use crate::archive::{Archive, BootstrapMode};
+use crate::archive::Archive;
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::time::cluster_time;
@@ -53,7 +51,7 @@ pub struct Archiver<M: RawStateMachine> {
     replica: Replica<M>,
     progress: Arc<Progress>,
     task: Task<()>,
-    archive: Archive,
+    wall: fn() -> SystemTime,
     stopping: CancellationToken,
     pub(crate) drain_timeout: Duration,
 }
@@ -96,7 +94,6 @@ impl Archive {
         let stopping = CancellationToken::new();
         let mut job = Job {
             bucket: self.bucket.clone(),
-            archive: self.clone(),
             replica: replica.clone(),
             settings,
             revision,
@@ -105,7 +102,7 @@ impl Archive {
             stopping: stopping.clone(),
         };
         let task = Task::start("archive", &self.bucket, move |bucket| {
-            let warnings = join(job.progress.clone().warn(), job.warn_of_obstacles());
+            let warnings = job.progress.clone().warn();
             let warnings = bucket.cancel.clone().run_until_cancelled_owned(warnings);
             bucket.runtime.spawn(warnings);
             job.bucket = bucket;
@@ -115,7 +112,7 @@ impl Archive {
             replica,
             progress,
             task,
-            archive: self.clone(),
+            wall: self.wall,
             stopping,
             drain_timeout: DRAIN_TIMEOUT,
         })
@@ -126,11 +123,9 @@ impl<M: RawStateMachine> Archiver<M> {
     /// Returns the status of the archive, as observed by this replica.
     pub fn status(&self) -> Status {
         let ClockSample { cluster, wall } =
-            ClockSample::read(|| cluster_time(&self.replica), self.archive.wall);
+            ClockSample::read(|| cluster_time(&self.replica), self.wall);
         Status {
             clock_offset: Duration::from_nanos(wall.abs_diff(cluster)),
-            is_fenced: self.replica.status().is_fenced,
-            restore_obstacle: restore_obstacle(&self.archive, &self.replica, &self.progress),
             ..self.progress.status()
         }
     }
@@ -193,26 +188,6 @@ impl<M: RawStateMachine> Job<M> {
         }
     }
 
-    /// Logs a warning whenever there is a new reason why an automatic restore would fail.
-    fn warn_of_obstacles(&self) -> impl Future<Output = ()> + use<M> {
-        let (archive, replica) = (self.archive.clone(), self.replica.clone());
-        let progress = self.progress.clone();
-        async move {
-            let mut logged = None;
-            loop {
-                tokio::time::sleep(CLOCK_INTERVAL).await;
-                let obstacle = restore_obstacle(&archive, &replica, &progress);
-                let first_line = obstacle
-                    .as_ref()
-                    .map(|text| text.lines().take(1).collect::<String>());
-                if let Some(reason) = obstacle.filter(|_| first_line != logged) {
-                    tracing::warn!("the cluster could not be restored automatically: {reason}");
-                }
-                logged = first_line;
-            }
-        }
-    }
-
     /// Monitors the archive until this replica becomes the leader.
     fn follow(&self) {
         self.progress.follows();
@@ -228,8 +203,7 @@ impl<M: RawStateMachine> Job<M> {
     /// Writes the archive for as long as this replica is the leader, retrying after errors.
     fn lead(&self) {
         let mut writer = None;
-        // With the default `max_lag` or a larger one, the backoff ranges from 0.5 s to 5 s. It
-        // must stay well below the idle interval, or a waiting replica would restore after an outage.
+        // With the default `max_lag` or a larger one, the backoff ranges from 0.5 s to 5 s.
         let unit = self
             .settings
             .max_lag
@@ -290,35 +264,4 @@ impl<M: RawStateMachine> Job<M> {
             writer.record_clock()?;
         }
     }
-}
-
-/// Returns the reason why the cluster would not be restored if all members started empty.
-fn restore_obstacle<M: RawStateMachine>(
-    archive: &Archive,
-    replica: &Replica<M>,
-    progress: &Progress,
-) -> Option<String> {
-    let BootstrapMode::Initial { addresses, .. } = archive.bootstrap_mode.get()? else {
-        return Some(
-            "this member is configured to join a cluster; configure it as an initial member".into(),
-        );
-    };
-    let members = replica.status().members;
-    let current = address_list(members.iter().map(|member| &member.address));
-    let configured = address_list(addresses.iter());
-    if members.is_empty() || current == configured {
-        return progress.status().restore_obstacle;
-    }
-    Some(format!(
-        "the cluster has {} members ({current}), which differ from the configured initial members \
-         ({configured}); update the list on all members",
-        members.len()
-    ))
-}
-
-/// Formats addresses so that their order and spelling do not matter.
-fn address_list<'a>(addresses: impl Iterator<Item = &'a String>) -> String {
-    let mut list = Vec::from_iter(addresses.map(|address| canonical_address(address)));
-    list.sort();
-    list.join(", ")
 }

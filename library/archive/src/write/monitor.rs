@@ -102,9 +102,6 @@ impl<M: RawStateMachine> Monitor<M> {
     /// Checks that the archive contains the entry at `index`, and returns the reason if it does
     /// not.
     fn check(&mut self, index: u64) -> Result<(), String> {
-        if self.replica.status().is_fenced {
-            return Ok(());
-        }
         let unreadable =
             |error| format!("this member would be unable to write the archive as leader: {error}");
         let advanced = self.advance(index);

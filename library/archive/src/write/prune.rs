@@ -68,8 +68,7 @@ fn prune_others(
                 bucket.verify_snapshot(own.id, newest)?;
             }
             bucket.delete(snapshots.iter().map(|snapshot| snapshot.path(other.id)))?;
-            bucket.delete_dir(&other.id.claims())?;
-            // Keep the last segment, because it records the highest revision and the fence.
+            // Keep the last segment, because it records the highest revision.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
         } else if is_ancestor {
             prune_one(bucket, other.id, now, end.retention, needed)?;

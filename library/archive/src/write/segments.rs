@@ -133,8 +133,6 @@ impl<M: RawStateMachine> Job<M> {
             idle_interval: duration_nanos(self.idle_interval()),
             clock,
             timeline: timeline.clone(),
-            fenced_by: None,
-            token_hash: self.replica.status().membership().token_hash,
         })
     }
 

@@ -37,11 +37,6 @@ pub struct Status {
     /// The last error of the snapshots, merges or deletions, if they have failed twice in a row. The
     /// archive then keeps growing, and restores take longer. Only the leader reports it.
     pub maintenance_error: Option<String>,
-    /// The reason why [`restore_if_empty`](crate::Archive::restore_if_empty) would wait forever if
-    /// this cluster lost its disks. Only the leader checks the archive, every five minutes.
-    pub restore_obstacle: Option<String>,
-    /// Whether an automatic restore has replaced this cluster, which rejects writes.
-    pub is_fenced: bool,
 }
 
 impl Status {
@@ -56,20 +51,12 @@ impl Status {
         });
         let problems = [
             (
-                self.is_fenced,
-                "the cluster is fenced and rejects writes, because a restored cluster has replaced it",
-            ),
-            (
                 self.corruption.is_some(),
                 "the archive has missing or corrupt objects; run `archive verify`",
             ),
             (
                 self.maintenance_error.is_some(),
                 "snapshots or deletions in the archive keep failing; see this member's log",
-            ),
-            (
-                self.restore_obstacle.is_some(),
-                "the cluster could not be restored automatically; see this member's log",
             ),
         ];
         let problems = problems.into_iter().filter(|(is_present, _)| *is_present);
@@ -121,7 +108,6 @@ struct ProgressState {
     corruption: [Option<String>; 2],
     /// The number of consecutive failures of each kind of [`Work`], and the last error.
     failures: [(u32, String); 3],
-    restore_obstacle: Option<String>,
 }
 
 impl Progress {
@@ -146,7 +132,6 @@ impl Progress {
             error: known.error.clone(),
             corruption: known.corruption.iter().find_map(Clone::clone),
             maintenance_error: failing.map(|(_, error)| error.clone()),
-            restore_obstacle: known.restore_obstacle.clone(),
             ..Status::default()
         }
     }
@@ -203,10 +188,6 @@ impl Progress {
         let failures = &mut self.known().failures[work as usize];
         let failed = error.map(|error| (failures.0.saturating_add(1), error.to_string()));
         *failures = failed.unwrap_or_default();
-    }
-
-    pub fn checked_restore(&self, obstacle: Option<String>) {
-        self.known().restore_obstacle = obstacle;
     }
 
     pub fn want(&self, time: u64) {

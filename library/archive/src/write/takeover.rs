@@ -21,8 +21,6 @@ enum LogMatch {
     Unknown,
     /// Another cluster wrote the entry.
     Other,
-    /// An automatic restore has replaced this cluster.
-    Replaced,
 }
 
 impl<M: RawStateMachine> Job<M> {
@@ -48,7 +46,6 @@ impl<M: RawStateMachine> Job<M> {
                     perhaps = perhaps.or(Some((timeline.clone(), end)))
                 }
                 Some(LogMatch::Other) => {}
-                Some(LogMatch::Replaced) => return Err(self.fence(timeline)),
             }
         }
         perhaps.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
@@ -75,23 +72,10 @@ impl<M: RawStateMachine> Job<M> {
     fn log_match(&self, timeline: &Timeline, end: &ChainEnd) -> Result<LogMatch> {
         let directories = self.directories()?;
         let is_related = directories.iter().any(|id| end.directories.contains(id));
-        // Until an automatic restore has archived a segment, other hosts can repeat it. The first
-        // cluster that archives one owns the timeline.
-        let is_contested = (timeline.origin.as_ref()).is_some_and(|origin| origin.is_automatic);
-        if !is_related && !is_contested {
+        if !is_related || self.is_blocked(timeline, end)? {
             return Ok(LogMatch::Other);
         }
-        if end.fenced_by.is_some() {
-            return Ok(LogMatch::Replaced);
-        }
-        if self.is_blocked(timeline, end)? {
-            return Ok(LogMatch::Other);
-        }
-        Ok(match self.compare_last_entry(end)? {
-            LogMatch::Other if !is_related => LogMatch::Replaced,
-            LogMatch::Unknown if !is_related => LogMatch::Other,
-            log_match => log_match,
-        })
+        self.compare_last_entry(end)
     }
 
     fn compare_last_entry(&self, end: &ChainEnd) -> Result<LogMatch> {
@@ -107,18 +91,6 @@ impl<M: RawStateMachine> Job<M> {
                 None => Err(ArchiveError::Interrupted("the log has not been synced yet")),
             },
         }
-    }
-
-    /// Fences this cluster. If that fails, the next attempt to write the archive repeats it.
-    fn fence(&self, timeline: &Timeline) -> ArchiveError {
-        if let Ok(Ok(_)) = self.bucket.wait(self.replica.fence()) {
-            tracing::error!(
-                "this cluster is fenced and rejects writes, because another cluster was restored \
-                 from the archive and has replaced its timeline {}",
-                timeline.id
-            );
-        }
-        ArchiveError::Interrupted("a restored cluster has replaced this cluster")
     }
 
     /// Returns whether a corrupt object occupies the name of the next segment, which prevents any

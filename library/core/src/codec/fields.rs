@@ -17,7 +17,7 @@ codec_enum! {
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
         SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Readmit(id, last) = 7,
-        SetMetadata(id, metadata) = 8, Fence = 9,
+        SetMetadata(id, metadata) = 8,
     }
     ChangeError as "change error" {
         InProgress = 0, MemberNotFound(id) = 1, AlreadyMember(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
@@ -34,42 +34,9 @@ codec_struct! {
     Identity { cluster, replica, directory_id, incarnation, initial_members }
     HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to, is_rolled_back }
     Vote { candidate, directory_id }
+    Membership { version, members, timing, instance, token_hash }
     SnapshotMeta { position, membership, terms }
     Proposal { kind, checksum, payload, after, members_version }
-}
-
-const HAS_TOKEN_HASH: u8 = 1;
-const IS_FENCED: u8 = 2;
-
-impl Codec for Membership {
-    fn encode(&self, out: &mut BytesMut) {
-        self.version.encode(out);
-        self.members.encode(out);
-        (self.timing, self.instance).encode(out);
-        let flags = (u8::from(self.token_hash.is_some()) * HAS_TOKEN_HASH)
-            | (u8::from(self.is_fenced) * IS_FENCED);
-        flags.encode(out);
-        if let Some(hash) = self.token_hash {
-            hash.encode(out);
-        }
-    }
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let (version, members) = Codec::decode(input)?;
-        let (timing, instance) = Codec::decode(input)?;
-        let flags = u8::decode(input)?;
-        if flags & !(HAS_TOKEN_HASH | IS_FENCED) != 0 {
-            return Err(DecodeError::Unknown("membership flags", flags.into()));
-        }
-        let token_hash = (flags & HAS_TOKEN_HASH != 0).then(|| u64::decode(input));
-        Ok(Self {
-            version,
-            members,
-            timing,
-            instance,
-            token_hash: token_hash.transpose()?,
-            is_fenced: flags & IS_FENCED != 0,
-        })
-    }
 }
 
 impl Codec for Entry {

@@ -190,7 +190,6 @@ impl Any {
             position: LogId::new(index, term >> 1),
             membership: Membership {
                 token_hash: self.maybe(Self::number),
-                is_fenced: self.maybe(Self::number).is_some(),
                 version: self.number(),
                 members: self.some(Self::member),
                 timing: self.maybe(Self::timing),

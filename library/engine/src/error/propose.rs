@@ -35,12 +35,6 @@ pub enum ProposeError {
     /// An error has paused the leader's state machine, and no other replica can take over.
     #[error("the leader cannot apply entries; nothing was proposed; see the leader's status")]
     ApplyPaused,
-    /// Another cluster has replaced this one (see `Replica::fence`). Nothing was proposed.
-    #[error(
-        "the cluster is fenced, because a restored cluster has replaced it; nothing was proposed; \
-         use the restored cluster"
-    )]
-    Fenced,
     /// The command cannot be encoded, or the encoded command cannot be decoded. Nothing was
     /// proposed.
     #[error("the command could not be encoded and decoded: {0}; nothing was proposed")]

@@ -102,10 +102,6 @@ impl<R: Send + 'static> Proposals<R> {
                 self.propose(now, raft, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
                 return;
             };
-            if raft.membership().is_fenced {
-                self.fail(submission, ProposeError::Fenced, ended);
-                continue;
-            }
             if let Some(wanted) = submission.term.filter(|wanted| *wanted != self.term) {
                 let current = self.term;
                 self.fail(

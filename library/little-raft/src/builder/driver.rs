@@ -14,18 +14,19 @@ use little_raft_node::{Corruption, Node, RepairError, Step};
 
 use super::host::{Factory, RealHost};
 use super::{Builder, max_command_bytes};
+use crate::client::RemotePeers;
 use crate::replica::Replica;
 use crate::runtime::panicked;
-use crate::transport::Inbox;
+use crate::transport::{Inbox, Requester};
 
-/// The interval at which a waiting repair is logged.
+/// The interval at which the reason for a wait is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Driver<M: RawStateMachine> {
     /// Declared first, so that a state machine is dropped before its factory.
     node: Node<M>,
     host: RealHost<M>,
-    /// When a waiting repair is logged next.
+    /// When the reason for a wait is logged next.
     log_at: Option<Instant>,
 }
 
@@ -58,7 +59,10 @@ impl<M: RawStateMachine> Driver<M> {
         runtime.use_transport(&cluster);
         let node = Node::new(bootstrap, settings.repairer.clone(), runtime.status.clone());
         let host = RealHost {
-            peers: settings.peers_through(cluster),
+            peers: RemotePeers(Requester {
+                cluster,
+                cancellation: settings.stopping.clone(),
+            }),
             settings,
             factory,
             runtime,
@@ -134,6 +138,13 @@ impl<M: RawStateMachine> Driver<M> {
             _ if self.host.settings.stopping.is_cancelled() => return self.check_stop(),
             Step::FoundCorruption if !self.node.is_fetching() => self.host.before_repair(),
             Step::Continue | Step::FoundCorruption | Step::Repaired => {}
+            Step::Blocked(reason) => {
+                self.host.runtime.become_idle();
+                self.log_wait(format!(
+                    "this member has no data, and is waiting for a member that has; it does not \
+                     bootstrap a new cluster, because {reason}"
+                ));
+            }
             Step::Waiting(reason, delay) => self.wait(reason, delay),
             Step::Abandoned(why, error) => return Err(self.abandon(why, error)),
             Step::Failed(error) => return Err(error),
@@ -150,14 +161,18 @@ impl<M: RawStateMachine> Driver<M> {
 
     /// Logs why the repair is waiting, and sleeps until its next attempt.
     fn wait(&mut self, reason: String, delay: Duration) {
-        let (runtime, now) = (&self.host.runtime, Instant::now());
-        runtime.reject_queued();
+        self.host.runtime.reject_queued();
+        self.log_wait(RepairError::Waiting(reason).to_string());
+        self.host.runtime.started.set(Ok(()));
+        self.host.settings.stopping.wait(delay);
+    }
+
+    fn log_wait(&mut self, warning: String) {
+        let now = Instant::now();
         if self.log_at.is_none_or(|at| now >= at) {
-            runtime.warn(RepairError::Waiting(reason).to_string());
+            self.host.runtime.warn(warning);
             self.log_at = Some(now + LOG_INTERVAL);
         }
-        runtime.started.set(Ok(()));
-        self.host.settings.stopping.wait(delay);
     }
 
     fn abandon(&self, why: RepairError, error: Option<StartError>) -> StartError {

@@ -178,6 +178,7 @@ impl<M: RawStateMachine> Builder<M> {
             addresses,
             is_self_healing: self.repair_options.enabled,
             waits_for_all: self.bootstrap.wait_for_all,
+            check: self.bootstrap_check.clone(),
             foreign_peers: self.foreign_peers.clone(),
         }
     }

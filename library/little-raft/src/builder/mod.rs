@@ -7,7 +7,6 @@ mod checks;
 mod driver;
 mod host;
 mod idle;
-pub(crate) mod initial_member;
 mod repair;
 mod state_dir;
 
@@ -25,18 +24,17 @@ use little_raft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use little_raft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use little_raft_net::Tls;
-use little_raft_node::{ForeignPeers, RepairOptions, Repairer, SharedStatus};
+use little_raft_node::{BootstrapCheck, ForeignPeers, RepairOptions, Repairer, SharedStatus};
 
 use self::driver::Driver;
 use self::state_dir::Layout;
 use crate::cancel::Cancellation;
-use crate::client::RemotePeers;
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
 use crate::replica::Replica;
 use crate::runtime::{Runtime, RuntimeSettings};
-use crate::transport::{Cluster, Requester};
+use crate::transport::Cluster;
 use crate::witness::Witness;
 
 impl<M: RawStateMachine> Replica<M> {
@@ -63,6 +61,7 @@ pub struct Builder<M> {
     /// The advertised address, which may differ from the one in the membership.
     address: Option<String>,
     bootstrap: BootstrapOptions,
+    bootstrap_check: Option<BootstrapCheck>,
     options: Options,
     data_dir: Option<PathBuf>,
     repair_options: RepairOptions,
@@ -108,6 +107,7 @@ impl<M: RawStateMachine> Builder<M> {
             join_at: Vec::new(),
             address: None,
             bootstrap: BootstrapOptions::default(),
+            bootstrap_check: None,
             options: Options::default(),
             data_dir: None,
             repair_options: RepairOptions::default(),
@@ -270,6 +270,21 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
+    /// Calls `check` before this replica takes part in bootstrapping a new cluster, for example to
+    /// verify that no backup should be restored instead.
+    ///
+    /// While `check` fails, the replica logs the error, rejects requests, and retries every second.
+    /// The check is skipped if the replica has a log, is joining, or finds a peer that has the
+    /// cluster's data, for which a custom transport must implement [`Cluster::request`]. The replica
+    /// can neither rejoin nor stop during a call, so `check` needs a timeout.
+    pub fn before_bootstrap(
+        mut self,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.bootstrap_check = Some(Arc::new(check));
+        self
+    }
+
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
     /// The replica then neither scans for corruption nor [repairs](Self::repair) it, and logs a
@@ -400,15 +415,6 @@ impl<M: RawStateMachine> Builder<M> {
             #[cfg(not(feature = "net"))]
             None => Err(StartError::FeatureDisabled("cluster (feature `net`)")),
         }
-    }
-
-    /// Returns a client for the other members, whose requests fail once the replica is stopped.
-    fn peers_through(&self, cluster: Arc<dyn Cluster>) -> RemotePeers {
-        let cancellation = self.stopping.clone();
-        RemotePeers(Requester {
-            cluster,
-            cancellation,
-        })
     }
 
     /// Returns a runtime without an engine.

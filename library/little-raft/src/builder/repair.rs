@@ -69,7 +69,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Returns the directory that contains all of the member's data, and the paths of its state.
-    pub(super) fn member_paths(&self) -> (PathBuf, Vec<PathBuf>) {
+    fn member_paths(&self) -> (PathBuf, Vec<PathBuf>) {
         match &self.layout {
             Some(layout) => (layout.dir.clone(), layout.state.clone()),
             None => (self.chosen_data_dir(), vec![self.chosen_state_dir()]),

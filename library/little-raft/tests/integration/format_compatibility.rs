@@ -147,8 +147,7 @@ const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 25 + 9;
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {
-    // A field that is newer than the fixtures must have its default value.
-    let text = format!("{message:?}").replace("is_fenced: false", "");
+    let text = format!("{message:?}");
     let words = text.split(|char: char| !char.is_alphanumeric());
     let is_value = |word: &&str| {
         word.starts_with(|char: char| char.is_ascii_digit()) || ["true", "false"].contains(word)

@@ -160,10 +160,10 @@ fn empty_member_finds_a_distant_restored_cluster() {
     let [first, second] =
         [1, 2].map(|id| start(hosts.of_three(id).cluster(hub.link(id)), &hosts.restore(id)));
     assert_eq!(count(&first), 1_000);
-    let distant = || hosts.of_three(3).cluster(Distant(hub.link(3)));
-    let member = distant().initial_member().expect("member should be listed");
-    until("a reply", || member.finds_cluster().then_some(()));
-    let third = start(distant(), &Disk::default());
+    let third = start(
+        hosts.of_three(3).cluster(Distant(hub.link(3))),
+        &Disk::default(),
+    );
     assert_eq!(count(&third), 1_000);
     stop([first, second, third]);
 }

@@ -40,6 +40,7 @@ impl Bootstrap {
     /// Returns whether a replica with this data contacts its peers before it opens its storage.
     pub(crate) fn needs_peers(&self, stored: &Stored) -> bool {
         (self.joins() && stored.directory != Directory::Log)
+            || (self.check.is_some() && stored.directory == Directory::Empty)
             || self.listen_time(stored).is_some()
             || !self.addresses_to_probe(stored).is_empty()
     }
@@ -49,6 +50,7 @@ impl Bootstrap {
         let may_be_member = match stored.directory {
             Directory::Log => false,
             Directory::StateOnly(_) => true,
+            Directory::Empty if self.check.is_some() && !self.joins() => true,
             Directory::Empty => self.is_self_healing && (!self.joins() || stored.file.is_some()),
         };
         if may_be_member {
@@ -60,7 +62,7 @@ impl Bootstrap {
 
     /// Returns the addresses of all known peers. A replica that is configured to join may have been
     /// moved to another cluster, so it uses only the configured ones.
-    pub fn known_addresses(&self, file: Option<&MemberFile>) -> BTreeSet<String> {
+    fn known_addresses(&self, file: Option<&MemberFile>) -> BTreeSet<String> {
         let mut addresses = BTreeSet::from_iter(self.addresses.clone());
         if !self.joins() {
             let former = file

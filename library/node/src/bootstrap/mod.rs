@@ -2,7 +2,7 @@
 //!
 //! A replica that has a log belongs to the cluster that the log names. Any other replica cannot
 //! tell from its own disk whether it is new or has lost its data, so it takes these steps, which
-//! [`Bootstrap::identify`] combines:
+//! [`Bootstrap::decide`] and [`Bootstrap::identify`] combine:
 //!
 //! 1. If it may have been a member before, it queries the peers that it knows (`discovery.rs`).
 //! 2. A pure function of the replies decides whether it bootstraps a cluster, joins one, rejoins
@@ -29,6 +29,7 @@ mod decision;
 mod discovery;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use little_raft_core::{Config, Identity, Member};
@@ -37,7 +38,7 @@ use little_raft_engine::event::Event;
 use little_raft_engine::identity::{canonical_address, cluster_id, is_bootstrapped_by, token_hash};
 
 use self::decision::{Decision, decide};
-pub use self::decision::{Directory, Settings, is_token_of};
+pub use self::decision::{Directory, Settings};
 pub use self::discovery::ForeignPeers;
 use crate::peer::PeerReply;
 use crate::repair::{MemberFile, Repairer};
@@ -46,6 +47,9 @@ use crate::repair::{MemberFile, Repairer};
 const LISTEN_TIME: Duration = Duration::from_secs(3);
 /// A bootstrap timeout of 100 years, which never expires in practice.
 const WAIT_FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+/// Returns the reason why no new cluster may be bootstrapped, if there is one.
+pub type BootstrapCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The settings with which a replica finds its cluster.
 #[derive(Clone)]
@@ -68,6 +72,8 @@ pub struct Bootstrap {
     pub wait_for_members: Duration,
     /// Whether an initial member waits for all others before it bootstraps a cluster.
     pub waits_for_all: bool,
+    /// The application's condition for bootstrapping a new cluster.
+    pub check: Option<BootstrapCheck>,
     /// The members of other clusters that have pinged this replica.
     pub foreign_peers: ForeignPeers,
 }
@@ -80,10 +86,23 @@ pub(crate) struct Stored {
 }
 
 impl Bootstrap {
+    /// Decides what the replica does, or returns the reason why it must not bootstrap a cluster.
+    pub(crate) fn decide(&self, stored: &Stored, peers: &[PeerReply]) -> Result<Decision, String> {
+        let facts = self.facts(stored.directory, stored.file.as_ref(), peers);
+        match (decide(&facts), &self.check) {
+            (Decision::Bootstrap, Some(check)) => match facts.enter_existing_cluster() {
+                Some(decision) => Ok(decision),
+                None => check().map(|()| Decision::Bootstrap),
+            },
+            (decision, _) => Ok(decision),
+        }
+    }
+
     /// Returns the identity to open the storage with. `join` sends a join request. A member that
     /// has lost its member file gets a new one from the replies of its `peers`.
     pub(crate) fn identify(
         &self,
+        decision: Decision,
         stored: &mut Stored,
         peers: &[PeerReply],
         repairer: Option<&Repairer>,
@@ -95,7 +114,6 @@ impl Bootstrap {
             .as_ref()
             .and(repairer)
             .map(Repairer::member_file_path);
-        let decision = decide(&self.facts(stored.directory, stored.file.as_ref(), peers));
         let (cluster, initial_members) = match decision {
             Decision::Resume | Decision::Bootstrap => {
                 self.configured_cluster(stored.identity.clone())

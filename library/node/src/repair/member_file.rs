@@ -128,11 +128,6 @@ impl Repairer {
         Ok(file.filter(|file| file.others().next().is_some()))
     }
 
-    /// Returns whether a member file exists, even if it is corrupt or lists no peers.
-    pub fn has_member_file(&self) -> bool {
-        !matches!(self.read_either_copy(), Ok(None))
-    }
-
     fn read_either_copy(&self) -> Result<Option<MemberFile>, StartError> {
         let mut outcome = Ok(None);
         for path in [self.inner_path()].into_iter().chain(self.outer_path()) {

@@ -53,7 +53,7 @@ pub use self::writer::MemberFileWriter;
 use crate::corruption::Corruption;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
-pub const CORRUPT_DATA: &str = "corrupt";
+const CORRUPT_DATA: &str = "corrupt";
 /// A file in the log directory, which records a member of the cluster that this one duplicates.
 const DUPLICATE: &str = "duplicate";
 /// A file in the log directory, which records the index at which the state has diverged.

@@ -55,8 +55,6 @@ pub struct Status {
     pub members: Arc<[Member]>,
     /// The version of the membership, which increases with every change.
     pub members_version: u64,
-    /// Whether the cluster rejects proposals, because another cluster has replaced it.
-    pub is_fenced: bool,
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
@@ -177,7 +175,6 @@ impl Status {
             last_matching_digest: 0,
             members: Arc::default(),
             members_version: 0,
-            is_fenced: false,
             timing,
             cluster_timing: None,
             followers: Vec::new(),
@@ -197,7 +194,6 @@ impl Status {
         self.members_version = membership.version;
         self.members = membership.members.clone().into();
         self.cluster_timing = membership.timing;
-        self.is_fenced = membership.is_fenced;
     }
 
     /// Returns the latest membership, with the committed instance id.
@@ -208,7 +204,6 @@ impl Status {
             timing: self.cluster_timing,
             instance: self.instance,
             token_hash: self.token_hash,
-            is_fenced: self.is_fenced,
         }
     }
 

@@ -32,16 +32,6 @@ pub const ARCHIVE_GAUGES: &[ArchiveGauge] = &[
         value: |status| status.maintenance_error.is_some().into(),
     },
     ArchiveGauge {
-        name: "little_raft_archive_is_restore_blocked",
-        help: "1 if the cluster would not be restored if all members started empty, otherwise 0.",
-        value: |status| status.restore_obstacle.is_some().into(),
-    },
-    ArchiveGauge {
-        name: "little_raft_archive_is_fenced",
-        help: "1 if the cluster rejects writes because a restored one has replaced it, otherwise 0.",
-        value: |status| status.is_fenced.into(),
-    },
-    ArchiveGauge {
         name: "little_raft_archive_lagging_since_timestamp_seconds",
         help: "Unix time since which the archive has been lagging; 0 if it is up to date.",
         value: |status| unix_seconds(status.behind_since),

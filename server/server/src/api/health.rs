@@ -13,7 +13,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use little_raft::error::ProposeError;
 use little_raft::status::Status as ReplicaStatus;
 use little_raft_api::etcdserverpb::RangeRequest;
 use little_raft_api::health::health_check_response::ServingStatus;
@@ -190,10 +189,6 @@ pub(super) fn waiting_repair(status: &ReplicaStatus) -> Option<String> {
 
 /// Attempts a linearizable read and returns the reason if it fails.
 async fn read_failure(api: &Api) -> Option<String> {
-    // The data of a fenced cluster is outdated, so load balancers should avoid it.
-    if api.node.status().is_fenced {
-        return Some(ProposeError::Fenced.to_string());
-    }
     let fresh = tokio::time::timeout(TIMEOUT, api.node.barrier()).await;
     let failure = fresh.unwrap_or_else(|_| Err(status::timed_out())).err();
     failure.map(|status| status.message().to_owned())

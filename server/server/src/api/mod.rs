@@ -128,7 +128,6 @@ impl Api {
             return archiver.status();
         }
         let mut status = little_raft_archive::Status::default();
-        status.is_fenced = self.node.status().is_fenced;
         status.behind_since = *self
             .unarchived_since
             .lock()

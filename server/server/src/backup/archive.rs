@@ -1,4 +1,4 @@
-//! Commands that initialize and inspect an archive. They do not need a running server.
+//! Commands that inspect an archive. They do not need a running server.
 
 use std::env;
 use std::time::SystemTime;
@@ -10,21 +10,11 @@ use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
 use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};
-use crate::config::DEFAULT_TOKEN;
 use crate::status::rejected;
 
 /// The subcommands of `archive`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ArchiveCommand {
-    /// Create the marker that --archive-restore-if-empty requires. Run it once per cluster.
-    Init {
-        /// The archive.
-        #[command(flatten)]
-        location: LocationArgs,
-        /// Cluster token, as passed to `serve`.
-        #[arg(long, env = "LITTLE_RAFT_INITIAL_CLUSTER_TOKEN", default_value = DEFAULT_TOKEN)]
-        initial_cluster_token: String,
-    },
     /// List an archive's timelines and restorable time ranges.
     List(LocationArgs),
     /// Download a whole archive, and check that no object is missing or corrupt.
@@ -100,15 +90,6 @@ pub struct UrlArgs {
 pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     show_warnings();
     match command {
-        ArchiveCommand::Init {
-            location,
-            initial_cluster_token: token,
-        } => {
-            location.run(|archive| archive.initialize(&token))?;
-            print(&format!(
-                "the archive belongs to the cluster with the token {token:?}\n"
-            ))
-        }
         ArchiveCommand::List(location) => print(&location.run(Archive::contents)?.to_string()),
         ArchiveCommand::Verify(location) => {
             let contents = location.run(Archive::verify)?;

@@ -14,5 +14,4 @@ pub use archive::{ArchiveCommand, inspect};
 pub use command::{SnapshotCommand, SnapshotError, run};
 pub use file::{Backup, BackupArgs, BackupSummary};
 pub use point_in_time::{PointInTimeArgs, PointInTimeError};
-pub(crate) use restore::restore_newest;
 pub use restore::{DataOrigin, RestoreArgs, RestoreError, RestoredMember, check, restore};

@@ -42,10 +42,10 @@ pub enum PointInTimeError {
     Store(#[from] StoreError),
 }
 
-/// The store as it was at a point in time. Its temporary directory, if any, is removed on drop.
+/// The store as it was at a point in time. Its temporary directory is removed on drop.
 pub(super) struct PointInTimeStore {
     pub past: PastState<Store>,
-    _dir: Option<WorkDir>,
+    _dir: WorkDir,
 }
 
 impl PointInTimeArgs {
@@ -69,10 +69,7 @@ impl PointInTimeArgs {
         let dir = WorkDir::temporary(parent).map_err(PointInTimeError::Directory)?;
         let _sign = progress::busy("replaying");
         let past = archive.replay(|| empty_store(dir.path()), moment)?;
-        Ok(PointInTimeStore {
-            past,
-            _dir: Some(dir),
-        })
+        Ok(PointInTimeStore { past, _dir: dir })
     }
 }
 
@@ -87,13 +84,6 @@ pub(super) fn empty_store(dir: &Path) -> io::Result<Store> {
 }
 
 impl PointInTimeStore {
-    /// Replays the newest state in `dir`, which the caller must remove. A running server cannot use
-    /// a [`WorkDir`], whose signal handler would prevent a graceful shutdown.
-    pub fn newest(archive: &Archive, dir: &Path) -> Result<Self, PointInTimeError> {
-        let past = archive.replay(|| empty_store(dir), RecoveryTarget::Newest)?;
-        Ok(Self { past, _dir: None })
-    }
-
     pub fn revision(&self) -> u64 {
         self.past.machine().revision()
     }

@@ -14,7 +14,7 @@ use clap::Args;
 use little_raft::cluster::ReplicaId;
 use little_raft::raw::DurableStateMachine;
 use little_raft_archive::args::AccessArgs;
-use little_raft_archive::{Archive, Branch, Staging, TimelineId};
+use little_raft_archive::{Branch, Staging, TimelineId};
 use little_raft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
@@ -281,24 +281,6 @@ fn from_archive(
         DataOrigin::Archive { moment, timeline },
         old.describe(),
     ))
-}
-
-/// Creates the data directory `dir` from the newest state, for [`Archive::restore_if_empty`].
-pub(crate) fn restore_newest(
-    archive: &Archive,
-    member: Restoration,
-    dir: &Path,
-) -> Result<(), RestoreError> {
-    let failed = |source| RestoreError::DataDir {
-        path: dir.into(),
-        source,
-    };
-    data_dir::make(dir).map_err(failed)?;
-    let old = PointInTimeStore::newest(archive, &dir.with_file_name("replay"))?;
-    let (member, _) = branch(&old, member, BUMP)?;
-    make(dir, &member, |store| old.copy_into(store), failed)?;
-    tracing::info!("restored {}", old.describe());
-    Ok(())
 }
 
 /// Creates or finds the new cluster's timeline, and gives `member` its ID and first revision.

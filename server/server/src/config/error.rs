@@ -146,12 +146,6 @@ pub enum ConfigError {
          leave at least two members out of --initial-witnesses"
     )]
     NoEligibleLeader,
-    /// A restored cluster cannot start with a witness.
-    #[error(
-        "--archive-restore-if-empty cannot be used with --initial-witnesses; restore a cluster \
-         with a witness manually"
-    )]
-    RestoreWithWitness,
     /// This member is in `--initial-witnesses` but was started without `--witness`.
     #[error("--initial-witnesses lists this member, {name:?}; start it with --witness")]
     IsWitness {

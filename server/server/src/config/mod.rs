@@ -307,11 +307,8 @@ pub struct Config {
     pub lease_checkpoints: Option<Duration>,
     /// The archive and its write settings, if configured. Always `None` for a witness.
     pub archive: Option<(Archive, Settings)>,
-    /// Whether the archive is restored if all initial members start without data.
-    pub restores_if_empty: bool,
-    /// The peer addresses of the initial members in the flags, or `None` if they would not
-    /// bootstrap a cluster.
-    pub configured_members: Option<Vec<String>>,
+    /// The archive flags as given, from which the restore command is built.
+    pub archive_args: WriteArgs,
     /// Whether an initial member with an empty data directory waits for all other initial members.
     pub waits_for_all: bool,
     /// The cluster token.
@@ -370,9 +367,6 @@ impl Config {
     /// Returns an error if a flag is invalid or conflicts with another flag.
     pub fn new(args: &ServeArgs) -> Result<Self, ConfigError> {
         check_timing(args)?;
-        if args.archive.archive_restore_if_empty && args.initial_witnesses.is_some() {
-            return Err(ConfigError::RestoreWithWitness);
-        }
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
         let former = args.healing.former_member(&data_dir);
@@ -443,10 +437,7 @@ impl Config {
             } else {
                 (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
             },
-            restores_if_empty: args.archive.archive_restore_if_empty,
-            configured_members: (args.member.initial_members().ok())
-                .filter(|_| !args.joins())
-                .map(|(_, members)| members.into_iter().map(|it| it.peer_address).collect()),
+            archive_args: args.archive.clone(),
             waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),

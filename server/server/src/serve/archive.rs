@@ -1,16 +1,16 @@
-//! Archive support: log retention, the restore on an empty start, and the archiver.
+//! Archive support: log retention, the check before a bootstrap, and the archiver.
 
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use std::{io, thread};
 
 use little_raft::{Builder, Replica};
 use little_raft_archive::{Archiver, Staging};
-use tokio::sync::{oneshot, watch};
+use little_raft_common::restore::RestoreCommand;
+use sd_notify::NotifyState;
 
-use super::ServeError;
+use super::{ServeError, notify};
 use crate::api::Api;
-use crate::backup::restore_newest;
 use crate::config::Config;
 use crate::store::Store;
 
@@ -20,50 +20,36 @@ const LOG_BYTES: u64 = 128 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Increases log retention if an archive is configured.
-pub(super) fn keep_log(config: &Config, builder: Builder<Store>) -> Builder<Store> {
-    match config.archive {
-        Some(_) => builder.options(|options| {
-            (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES))
-        }),
-        None => builder,
-    }
+/// If an archive is configured, increases log retention, and prevents the bootstrap of an empty
+/// cluster while the archive may have data.
+pub(super) fn attach(config: &Config, builder: Builder<Store>) -> Builder<Store> {
+    let Some((archive, _)) = &config.archive else {
+        return builder;
+    };
+    let builder = builder.options(|options| {
+        (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES))
+    });
+    let command = restore_command(config);
+    archive.attach(builder, move || {
+        // The member may wait indefinitely, which must not block `systemctl start`.
+        notify(NotifyState::Ready);
+        command.hint()
+    })
 }
 
-/// Restores an empty cluster if that is enabled. Returns `None` if a shutdown signal arrives first.
-pub(super) async fn restore_if_empty(
-    config: &Config,
-    builder: Builder<Store>,
-    mut stopping: watch::Receiver<bool>,
-) -> Result<Option<Builder<Store>>, ServeError> {
-    let Some((archive, _)) = config.archive.clone().filter(|_| config.restores_if_empty) else {
-        return Ok(Some(builder));
-    };
-    // The builder of a member with data ignores the flags.
-    let addresses = config.configured_members.clone();
-    archive.expect_restore(addresses.map(|addresses| (addresses, &config.token[..])));
-    let failed = |source| ServeError::System {
-        action: "restore from the archive",
-        source,
-    };
-    let (sender, restored) = oneshot::channel();
-    let restore = move || {
-        let restored = archive.restore_if_empty(builder, |archive, member, dir| {
-            Ok(restore_newest(archive, member, dir)?)
-        });
-        drop(sender.send(restored.map_err(io::Error::other)));
-    };
-    // The thread is not joined at shutdown, because a restore can be interrupted at any point.
-    thread::Builder::new()
-        .name("restore".into())
-        .spawn(restore)
-        .map_err(failed)?;
-    tokio::select! {
-        restored = restored => {
-            restored.expect("restore thread should not panic").map(Some).map_err(failed)
-        }
-        _ = stopping.wait_for(|stop| *stop) => Ok(None),
-    }
+fn restore_command(config: &Config) -> RestoreCommand {
+    // A cluster is restored without its witnesses, which are added again afterward.
+    let members = config.initial_members.iter();
+    let members = members.filter(|member| !member.is_witness);
+    let members = members.map(|member| format!("{}={}", member.name, member.peer_url));
+    let flags = [
+        format!("--name={}", config.name),
+        format!("--initial-advertise-peer-urls={}", config.peer_url),
+        format!("--initial-cluster={}", Vec::from_iter(members).join(",")),
+        format!("--initial-cluster-token={}", config.token),
+    ];
+    let subcommand = ["snapshot", "restore"];
+    RestoreCommand::new(&subcommand, &config.archive_args, &config.data_dir, flags)
 }
 
 /// Completes an interrupted restore, or fails if it must be repeated.

@@ -58,15 +58,13 @@ pub(super) fn serve(
     let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
     runtime.block_on(async { super::check_peer_ports(config) })?;
     data_dir::claim(&config.data_dir, false)?;
-    let builder = archive::keep_log(config, replica_builder(config, monitoring));
-    let restoring = archive::restore_if_empty(config, builder, stopping.clone());
-    let Some(builder) = runtime.block_on(restoring)? else {
-        return Ok(None);
-    };
+    let builder = archive::attach(config, replica_builder(config, monitoring));
     archive::finish_restore(config)?;
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
-    let replica = runtime.block_on(start(builder, open, &shared, stopping.clone()))?;
+    let Some(replica) = runtime.block_on(start(builder, open, &shared, stopping.clone()))? else {
+        return Ok(None);
+    };
     watcher.start(config, &replica)?;
     let ended = loop {
         let opened = lock(&shared);
@@ -119,12 +117,13 @@ async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), 
 }
 
 /// Starts the replica, which first attempts to repair the store and the log if they are corrupt.
+/// Returns `None` if a shutdown signal arrives first.
 async fn start(
     builder: Builder<Store>,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
     shared: &Shared,
     mut stopping: watch::Receiver<bool>,
-) -> Result<Replica<Store>, ServeError> {
+) -> Result<Option<Replica<Store>>, ServeError> {
     let (sender, mut started) = oneshot::channel();
     let for_replica = shared.clone();
     let thread = thread::Builder::new().name("start".into());
@@ -145,8 +144,23 @@ async fn start(
             }
         }
     };
+    let explain = |error: StartError| lock(shared).failure.take().unwrap_or_else(|| error.into());
     let started = started.expect("startup thread should not panic");
-    started.map_err(|error| lock(shared).failure.take().unwrap_or_else(|| error.into()))
+    let replica = started.map_err(explain)?;
+    tokio::select! {
+        biased;
+        started = replica.started() => return started.map(|()| Some(replica)).map_err(explain),
+        _ = stopping.wait_for(|stop| *stop) => {}
+    }
+    let stopped = replica.stop().await;
+    let failure = lock(shared).failure.take();
+    match failure.or(stopped
+        .err()
+        .map(|reason| StartError::Stopped(reason).into()))
+    {
+        Some(error) => Err(error),
+        None => Ok(None),
+    }
 }
 
 fn start_replica(
@@ -159,7 +173,7 @@ fn start_replica(
         let mut opened = lock(&for_repair);
         opened.failure = opened.take_failure();
     });
-    let replica = builder.start_durable(move |_| match open() {
+    builder.start_durable(move |_| match open() {
         Ok(store) => {
             let reader = Some(store.reader());
             *lock(&shared) = OpenStore {
@@ -177,9 +191,7 @@ fn start_replica(
             lock(&shared).failure = Some(error);
             Err(summary)
         }
-    })?;
-    replica.started().wait()?;
-    Ok(replica)
+    })
 }
 
 fn corruption(text: String) -> io::Error {

@@ -87,6 +87,17 @@ fn ended(args: &[&str]) -> Result<String, String> {
     }
 }
 
+/// Bootstraps a server without the archive, so that it is not checked, and then enables it.
+fn start_then_enable(archive: &Archive, flags: &[&str]) -> Server {
+    let mut server = Server::ours_with(&[&archive.flags()[4..], flags].concat());
+    soon(&server.client_url, &["get", "key"]);
+    server.kill();
+    server.set_flag("--archive-url", &archive.url);
+    server.set_flag("--archive-key-file", &archive.key);
+    server.restart();
+    server
+}
+
 fn endpoints(servers: &[Server]) -> String {
     let urls: Vec<&str> = servers
         .iter()
@@ -292,7 +303,7 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     fs::write(in_the_way, "a file in place of the store's directory")
         .expect("write should succeed");
     let page_url = format!("--listen-dashboard-urls=http://{page}");
-    let server = Server::ours_with(&[&archive.flags()[..], &[&page_url]].concat());
+    let server = start_then_enable(&archive, &[&page_url]);
     soon(&server.client_url, &["put", "key", "it is taken"]);
 
     let told = || {
@@ -579,110 +590,60 @@ fn missing_object_is_reported_by_verify_and_by_the_leader() {
     assert!(status.contains("archive verify"), "{status}");
 }
 
-const RESTORE_IF_EMPTY: [&str; 1] = ["--archive-restore-if-empty"];
+/// Waits until the server logs a restore command, and returns it.
+fn logged_restore_command(server: &Server) -> String {
+    const START: &str = "For this member, run `";
+    until("the restore command", || server.logged().contains(START));
+    let log = server.logged();
+    after(&log, START).split('`').next().unwrap().into()
+}
 
 #[test]
-fn cluster_is_restored_only_if_all_members_are_empty() {
+fn wiped_cluster_waits_and_logs_a_working_restore_command() {
     let archive = Archive::new();
-    archive.look(&["init"]).unwrap();
-    let mut three = Server::three_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
-    let all = endpoints(&three);
-    archive.put(&all, "old");
-    let highest = revision(&all);
+    let token = ["--initial-cluster-token", "it's ours"];
+    let mut three = Server::three_with(&[&archive.flags()[..], &token].concat());
+    archive.put(&endpoints(&three), "old");
     three.iter_mut().for_each(Server::kill);
     three.iter().for_each(remove_data);
     three.iter_mut().for_each(Server::restart);
+    let commands = Vec::from_iter(three.iter().map(logged_restore_command));
+    let mut timeline = String::new();
+    for (server, command) in three.iter_mut().zip(commands) {
+        assert!(server.logged().contains("use a new archive URL"));
+        assert!(server.stop().success());
+        let mut shell = Command::new("sh");
+        let output = shell.args(["-c", &(command + &timeline)]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        if timeline.is_empty() {
+            let printed = crate::ctl::text(&output.stdout);
+            timeline = format!(" --timeline {}", &after(&printed, "--timeline ")[..16]);
+        }
+    }
+    three.iter_mut().for_each(Server::restart);
     for server in &three {
         assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nold\n");
-        assert_eq!(revision(&server.client_url), highest + BUMP);
+        assert!(!server.logged().contains("cluster token differs"));
     }
-    archive.put(&all, "new");
+}
 
-    // A wiped member cannot distinguish stopped peers from a partition.
+#[test]
+fn wiped_member_rejoins_without_the_archive() {
+    let archive = Archive::new();
+    let mut three = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&three), "value");
     three.iter_mut().for_each(Server::kill);
     remove_data(&three[0]);
-    let waits = |server: &Server| server.logged().matches("not all members").count();
-    let before = waits(&three[0]);
+    drop(fs::remove_file(three[0].flag("--data-dir") + ".member"));
+    let store = std::path::Path::new(&archive.url).parent().unwrap();
+    fs::remove_dir_all(store).unwrap();
+    fs::write(store, "a file in place of the store's directory").unwrap();
     three[0].restart();
-    until("the member to wait", || waits(&three[0]) > before);
+    until("the member to wait", || {
+        three[0].logged().contains("the archive is unreachable")
+    });
     three[1..].iter_mut().for_each(Server::restart);
-    assert_eq!(soon(&three[0].client_url, &["get", "key"]), "key\nnew\n");
-    assert_eq!(revision(&three[0].client_url), highest + BUMP + 1);
-}
-
-#[test]
-fn empty_member_waits_for_an_unavailable_archive() {
-    let archive = Archive::new();
-    archive.look(&["init"]).unwrap();
-    let mut server = Server::ours_with(&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat());
-    archive.put(&server.client_url, "value");
-    server.kill();
-    remove_data(&server);
-    let unmounted = format!("{}-unmounted", archive.url);
-    fs::rename(&archive.url, &unmounted).unwrap();
-    fs::create_dir(&archive.url).unwrap();
-    server.restart();
-    until("a warning", || server.logged().contains("has no marker"));
-    assert!(server.stop().success());
-
-    server.restart();
-    fs::rename(&unmounted, &archive.url).unwrap();
-    assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nvalue\n");
-    assert!(server.stop().success());
-}
-
-#[test]
-fn all_members_of_a_replaced_cluster_reject_writes() {
-    let archive = Archive::new();
-    archive.look(&["init"]).unwrap();
-    let flags = [&archive.flags()[..], &RESTORE_IF_EMPTY].concat();
-    let mut old = Server::three_with(&flags);
-    archive.put(&endpoints(&old), "old");
-    let lease = soon(&old[0].client_url, &["lease", "grant", "600"]);
-    old.iter().for_each(|server| server.pause());
-    let new = Server::three_with(&flags);
-    assert_eq!(soon(&endpoints(&new), &["get", "key"]), "key\nold\n");
-    old.iter().for_each(|server| server.resume());
-    for server in &old {
-        let is_rejected = |args: &[&str]| {
-            let result = ended(&[&["--endpoints", &server.client_url], args].concat());
-            result.is_err_and(|error| error.contains("the cluster is fenced"))
-        };
-        until("the fence", || is_rejected(&["put", "other", "value"]));
-        assert!(is_rejected(&[
-            "lease",
-            "keep-alive",
-            "--once",
-            &after(&lease, "lease ")[..16]
-        ]));
-        assert!(http(server.address(), "/readyz").contains("fenced"));
-        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nold\n");
-    }
-    archive.put(&endpoints(&new), "new");
-    old[0].kill();
-    let recover = ["recover", "--data-dir", &old[0].flag("--data-dir")];
-    let advice = ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
-    assert!(
-        advice.contains("was replaced by a restored one"),
-        "{advice}"
-    );
-}
-
-#[test]
-fn restart_reports_no_obstacle_to_a_restore() {
-    let archive = Archive::new();
-    archive.look(&["init"]).unwrap();
-    let mut server =
-        Server::group(&[&[&archive.flags()[..], &RESTORE_IF_EMPTY].concat()]).remove(0);
-    archive.put(&server.client_url, "old");
-    server.kill();
-    server.restart();
-    archive.put(&server.client_url, "new");
-    let metrics = http(server.address(), "/metrics");
-    assert!(
-        metrics.contains("\nlittle_raft_archive_is_restore_blocked 0"),
-        "{metrics}"
-    );
+    assert_eq!(soon(&three[0].client_url, &["get", "key"]), "key\nvalue\n");
 }
 
 #[test]
@@ -739,7 +700,7 @@ fn recover_reports_a_later_cluster_and_rejects_an_empty_archive() {
     let advice = "recovering it is better than a restore";
     assert!(recover(&archive).unwrap().contains(advice));
 
-    let later = Server::ours_with(&archive.flags());
+    let later = start_then_enable(&archive, &[]);
     archive.put(&later.client_url, "new");
     let output = recover(&archive).unwrap();
     assert!(

@@ -228,6 +228,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 .collect(),
             is_self_healing: setup.heals,
             waits_for_all: setup.waits_for_all,
+            check: None,
             foreign_peers: host.foreign_peers.clone(),
         }
     }

@@ -85,14 +85,6 @@ pub enum Decision {
     FormerMember,
 }
 
-/// Returns whether `token` may be the token of this cluster. It may be if a member has the same
-/// token, or if none of the members that replied has a token.
-pub fn is_token_of(cluster: u64, token: &str, peers: &[PeerReply]) -> bool {
-    let members = peers.iter().filter(|peer| peer.cluster == cluster);
-    let hashes = Vec::from_iter(members.filter_map(|peer| peer.token_hash));
-    hashes.is_empty() || hashes.contains(&token_hash(token))
-}
-
 /// Decides what a starting replica does.
 pub fn decide(facts: &Facts<'_>) -> Decision {
     match (facts.directory, &facts.settings.initial_members) {
@@ -153,6 +145,28 @@ pub fn original_of(
 }
 
 impl Facts<'_> {
+    /// Returns how an empty initial member enters its cluster, if a peer shows that it exists.
+    /// Only a member that starts late keeps [`Decision::Bootstrap`], so that wiped members cannot
+    /// bootstrap a cluster if that peer fails.
+    pub(super) fn enter_existing_cluster(&self) -> Option<Decision> {
+        let is_configured = |peer: &PeerReply| Some(peer.cluster) == self.configured_cluster();
+        // The cluster may list this address under another id, which the application then adopts.
+        let address = canonical_address(&self.settings.address);
+        let is_here = |member: &Member| canonical_address(&member.address) == address;
+        let peer = self.peers.iter().find(|peer| {
+            if is_configured(peer) {
+                peer.has_leader || peer.instance.is_some()
+            } else {
+                peer.has_leader && self.has_token_of(peer) && peer.members.iter().any(is_here)
+            }
+        })?;
+        let own = self.listed_in(&peer.members);
+        Some(match own {
+            Some(own) if is_configured(peer) && own.directory_id.is_none() => Decision::Bootstrap,
+            _ => Decision::Rejoin(peer.cluster),
+        })
+    }
+
     /// The state lacks the votes and the latest entries of the lost log, so this replica needs
     /// re-admission even if it was the only member.
     fn with_state(&self, state: InstanceId) -> Decision {
@@ -257,8 +271,12 @@ impl Facts<'_> {
         candidates.max_by_key(|peer| peer.instance.map(|it| it.created))
     }
 
+    /// Returns whether the configured token may be that of the peer's cluster. It may be if a member
+    /// has the same token, or if none of the members that replied has a token.
     fn has_token_of(&self, peer: &PeerReply) -> bool {
-        is_token_of(peer.cluster, &self.settings.token, self.peers)
+        let members = self.peers.iter().filter(|it| it.cluster == peer.cluster);
+        let hashes = Vec::from_iter(members.filter_map(|member| member.token_hash));
+        hashes.is_empty() || hashes.contains(&token_hash(&self.settings.token))
     }
 
     /// Returns whether this replica has had a data directory in the peer's cluster.

@@ -1,0 +1,46 @@
+//! Prevents a cluster that has lost all of its disks from starting empty.
+
+use std::time::Duration;
+
+use little_raft::Builder;
+use little_raft::raw::RawStateMachine;
+
+use crate::archive::Archive;
+use crate::names::TimelineId;
+
+/// The timeout of one check, during which the replica can neither rejoin nor stop.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Archive {
+    /// Makes the replica refuse to [bootstrap](Builder::before_bootstrap) a new cluster while this
+    /// archive has data or is unreachable. Call it on every replica that [writes](Self::write) the
+    /// archive.
+    ///
+    /// Such a replica waits for a peer that has the cluster's data, and logs the reason together
+    /// with the result of `restore_hint`, which tells the operator how to restore the archive.
+    /// Restarting, joining, rejoining and starting a restored cluster do not depend on the archive.
+    pub fn attach<M: RawStateMachine>(
+        &self,
+        builder: Builder<M>,
+        restore_hint: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Builder<M> {
+        let mut bucket = self.bucket.child();
+        bucket.timeouts.idle = CHECK_TIMEOUT;
+        builder.before_bootstrap(move || {
+            let is_timeline =
+                |dir: &String| (dir.parse()).is_ok_and(|id: TimelineId| id.to_string() == *dir);
+            let reason = match bucket.dirs("") {
+                Ok(dirs) if !dirs.iter().any(is_timeline) => return Ok(()),
+                Ok(_) => format!(
+                    "the archive {} has data. To start a new, empty cluster, use a new archive URL",
+                    bucket.url
+                ),
+                Err(error) => format!("the archive is unreachable and may have data ({error})"),
+            };
+            Err(format!(
+                "{reason}. If all members have lost their data, {}",
+                restore_hint()
+            ))
+        })
+    }
+}
