@@ -25,7 +25,7 @@ impl Archive {
         restore_hint: impl Fn() -> String + Send + Sync + 'static,
     ) -> Builder<M> {
         let mut bucket = self.bucket.child();
-        bucket.timeouts.idle = CHECK_TIMEOUT;
+        bucket.timeouts.response = CHECK_TIMEOUT;
         builder.before_bootstrap(move || {
             let is_timeline =
                 |dir: &String| (dir.parse()).is_ok_and(|id: TimelineId| id.to_string() == *dir);

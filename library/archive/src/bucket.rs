@@ -2,11 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, future, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
 use little_raft::cluster::Codec;
 use little_raft_tools::preserve_owner;
 use little_raft_wal::{Disk, RealDisk};
@@ -16,13 +17,16 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::{ArchiveError, MISSING, Result};
-use crate::request::{Attempt, Timeouts};
+use crate::request::Timeouts;
 use crate::seal::{Key, seal, unseal};
 
 /// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The maximum number of objects per delete request.
 const DELETED_MAX: usize = 1_000;
+
+/// A request that applies the timeouts itself, because its duration depends on the size of the data.
+type Transfer<I, F> = fn(Arc<dyn ObjectStore>, Timeouts, I) -> F;
 
 /// Determines which segments are merged. Times are in nanoseconds, and only tests change them.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +55,9 @@ pub(crate) struct Bucket {
     /// Whether [`create`](Self::create) only pretends to succeed.
     pub is_dry_run: bool,
     pub merge_policy: MergePolicy,
+    /// Whether a request has succeeded. Earlier failures are not retried, because they suggest a
+    /// wrong endpoint, region or bucket.
+    has_succeeded: Arc<AtomicBool>,
     warned_at: Arc<Mutex<Option<Instant>>>,
     store: Arc<dyn ObjectStore>,
     directory: Option<PathBuf>,
@@ -76,6 +83,7 @@ impl Bucket {
             timeouts: Timeouts::OTHER,
             is_dry_run: false,
             merge_policy: MergePolicy::DEFAULT,
+            has_succeeded: Arc::default(),
             warned_at: Arc::default(),
             store,
             directory,
@@ -127,12 +135,15 @@ impl Bucket {
     pub fn write(&self, name: &str, content: &[u8], mode: PutMode) -> Result<bool> {
         let object = seal(self.key.as_ref(), name, content)?;
         let input = (Path::from(name), object, mode);
-        let is_written = self.call(input, |store, (path, object, mode)| async move {
-            match store.put_opts(&path, object.into(), mode.into()).await {
-                Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
-                written => written.map(|_| true),
-            }
-        })?;
+        let is_written =
+            self.transfer(input, |store, timeouts, (path, object, mode)| async move {
+                let bytes = object.len();
+                let upload = store.put_opts(&path, object.into(), mode.into());
+                match timeouts.limit(bytes, upload).await {
+                    Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                    written => written.map(|_| true),
+                }
+            })?;
         self.sync_parents(name.into())?;
         Ok(is_written)
     }
@@ -186,8 +197,8 @@ impl Bucket {
     /// the result is an error.
     pub fn get_all(&self, names: &[String]) -> Result<Vec<Result<Bytes>>> {
         let paths: Vec<Path> = names.iter().map(|name| name.as_str().into()).collect();
-        let objects = self.call_all(paths, |store, path| async move {
-            unless_missing(download(&*store, &path).await)
+        let objects = self.transfer_all(paths, |store, timeouts, path| async move {
+            unless_missing(download(&*store, timeouts, &path).await)
         })?;
         let open = |(name, object): (&String, Option<Vec<u8>>)| match object {
             Some(object) => unseal(self.key.as_ref(), name, &object),
@@ -205,16 +216,16 @@ impl Bucket {
 
     /// Lists the objects in a directory, recursively.
     pub fn list(&self, dir: &str) -> Result<Vec<ObjectMeta>> {
-        self.call(Path::from(dir), |store, path| {
-            store.list(Some(&path)).try_collect()
+        self.transfer(Path::from(dir), |store, timeouts, path| {
+            collect(timeouts, store.list(Some(&path)))
         })
     }
 
     /// Returns the objects in a directory whose names sort after `name`.
     pub fn list_after(&self, dir: &str, name: &str) -> Result<Vec<ObjectMeta>> {
         let paths = (Path::from(dir), Path::from(name));
-        self.call(paths, |store, (dir, name)| {
-            store.list_with_offset(Some(&dir), &name).try_collect()
+        self.transfer(paths, |store, timeouts, (dir, name)| {
+            collect(timeouts, store.list_with_offset(Some(&dir), &name))
         })
     }
 
@@ -248,34 +259,47 @@ impl Bucket {
         Ok(())
     }
 
+    /// Runs a request that transfers little data.
     fn call<I, T, F>(&self, input: I, request: fn(Arc<dyn ObjectStore>, I) -> F) -> Result<T>
     where
         I: Clone + Send + Sync + 'static,
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
-        Ok(self.call_all(vec![input], request)?.remove(0))
+        self.transfer((input, request), |store, timeouts, (input, request)| {
+            timeouts.limit(0, request(store, input))
+        })
     }
 
-    /// Runs one request per input, concurrently. Each request has its own timeout and retries.
-    fn call_all<I, T, F>(
-        &self,
-        inputs: Vec<I>,
-        request: fn(Arc<dyn ObjectStore>, I) -> F,
-    ) -> Result<Vec<T>>
+    fn transfer<I, T, F>(&self, input: I, request: Transfer<I, F>) -> Result<T>
     where
         I: Clone + Send + Sync + 'static,
         T: Send + 'static,
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
+        Ok(self.transfer_all(vec![input], request)?.remove(0))
+    }
+
+    /// Runs one request per input, concurrently. Each request has its own timeout and retries.
+    fn transfer_all<I, T, F>(&self, inputs: Vec<I>, request: Transfer<I, F>) -> Result<Vec<T>>
+    where
+        I: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+        F: Future<Output = object_store::Result<T>> + Send + 'static,
+    {
+        let mut timeouts = self.timeouts;
+        if !self.has_succeeded.load(Ordering::Relaxed) {
+            timeouts.retry = Duration::ZERO;
+        }
         let requests = inputs.into_iter().map(|input| {
             let (store, bucket) = (self.store.clone(), self.clone());
-            self.timeouts.run(
-                move || request(store.clone(), input.clone()),
+            timeouts.run(
+                move || request(store.clone(), timeouts, input.clone()),
                 move |reason| bucket.warn_of_retry(reason),
             )
         });
         let results = self.wait(future::try_join_all(requests))?;
+        (self.has_succeeded).fetch_or(results.is_ok(), Ordering::Relaxed);
         results.map_err(|reason| self.failed(&reason))
     }
 
@@ -298,13 +322,25 @@ pub(crate) fn decode<T: Codec>(name: &str, content: Bytes) -> Result<T> {
     T::from_bytes(content).map_err(|error| ArchiveError::unreadable(name, error))
 }
 
-async fn download(store: &dyn ObjectStore, path: &Path) -> object_store::Result<Vec<u8>> {
-    let (mut chunks, mut object) = (store.get(path).await?.into_stream(), Vec::new());
-    while let Some(chunk) = chunks.try_next().await? {
-        Attempt::current().progress(0);
-        object.extend_from_slice(&chunk);
+async fn download(
+    store: &dyn ObjectStore,
+    timeouts: Timeouts,
+    path: &Path,
+) -> object_store::Result<Vec<u8>> {
+    let chunks = timeouts.limit(0, store.get(path)).await?.into_stream();
+    Ok(collect(timeouts, chunks).await?.concat())
+}
+
+/// Receives a response of any length, with a timeout for each item.
+async fn collect<T>(
+    timeouts: Timeouts,
+    mut stream: impl Stream<Item = object_store::Result<T>> + Unpin,
+) -> object_store::Result<Vec<T>> {
+    let mut items = Vec::new();
+    while let Some(item) = timeouts.limit(0, stream.try_next()).await? {
+        items.push(item);
     }
-    Ok(object)
+    Ok(items)
 }
 
 fn unless_missing<T>(result: object_store::Result<T>) -> object_store::Result<Option<T>> {

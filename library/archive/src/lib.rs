@@ -30,7 +30,6 @@ mod catalog;
 mod chain;
 mod clock;
 mod error;
-mod http;
 mod names;
 mod platform;
 mod read;

@@ -13,10 +13,9 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
 
 use crate::error::ArchiveError;
-use crate::http::Connector;
 use crate::request::explain;
 
 const KINDS: &str =
@@ -88,34 +87,39 @@ fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
         retry_timeout: Duration::from_secs(10),
         ..RetryConfig::default()
     };
+    // The client's timeout is the same for all object sizes, so `request.rs` has its own.
+    let (timeout, never) = (ClientConfigKey::Timeout, "1day");
+    install_crypto_provider();
     Ok(match (url.scheme(), url.host_str().is_some_and(is_name)) {
         ("s3", true) => {
             check_variables::<AmazonS3ConfigKey>("AWS_")?;
-            let store = s3().with_url(url.as_str()).with_retry(retry);
-            Box::new(store.with_http_connector(Connector).build()?)
+            let store = s3().with_url(url.as_str());
+            let store = store.with_config(AmazonS3ConfigKey::Client(timeout), never);
+            Box::new(store.with_retry(retry).build()?)
         }
         ("gs", true) => {
             check_variables::<GoogleConfigKey>("GOOGLE_")?;
             let store = GoogleCloudStorageBuilder::from_env().with_url(url.as_str());
-            Box::new(
-                store
-                    .with_retry(retry)
-                    .with_http_connector(Connector)
-                    .build()?,
-            )
+            let store = store.with_config(GoogleConfigKey::Client(timeout), never);
+            Box::new(store.with_retry(retry).build()?)
         }
         ("az", true) => {
             check_variables::<AzureConfigKey>("AZURE_")?;
             let store = MicrosoftAzureBuilder::from_env().with_url(url.as_str());
-            Box::new(
-                store
-                    .with_retry(retry)
-                    .with_http_connector(Connector)
-                    .build()?,
-            )
+            let store = store.with_config(AzureConfigKey::Client(timeout), never);
+            Box::new(store.with_retry(retry).build()?)
         }
         _ => return Err(KINDS.into()),
     })
+}
+
+/// Installs the provider that the HTTP client needs for TLS, unless the application has done so.
+pub(crate) fn install_crypto_provider() {
+    #[expect(
+        deprecated,
+        reason = "the project uses `ring` as its only crypto provider"
+    )]
+    let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
 /// Validates the environment variables of a store with the configuration keys `K`, because

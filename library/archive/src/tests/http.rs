@@ -4,20 +4,20 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
+use object_store::RetryConfig;
 use object_store::aws::AmazonS3Builder;
-use object_store::{ObjectStoreExt, RetryConfig};
 
 use super::*;
 use crate::bucket::Bucket;
-use crate::http::Connector;
 use crate::request::Timeouts;
 use crate::seal::seal;
+use crate::url::install_crypto_provider;
 
 const TIMEOUTS: Timeouts = Timeouts {
-    idle: Duration::from_secs(1),
+    response: Duration::from_secs(1),
     retry: TIMEOUT,
 };
-/// The number of steps in a slow transfer. Together they take twice the idle timeout.
+/// The number of steps in a slow transfer. Together they take twice the response timeout.
 const STEPS: usize = 100;
 const STEP: Duration = Duration::from_millis(20);
 
@@ -40,13 +40,13 @@ fn serve(handle: fn(usize, &mut Connection) -> io::Result<()>) -> AmazonS3Builde
         max_retries: 0,
         ..RetryConfig::default()
     };
+    install_crypto_provider();
     AmazonS3Builder::new()
         .with_endpoint(format!("http://{address}"))
         .with_allow_http(true)
         .with_bucket_name("bucket")
         .with_skip_signature(true)
         .with_retry(retry)
-        .with_http_connector(Connector)
 }
 
 fn bucket(store: AmazonS3Builder) -> Bucket {
@@ -70,92 +70,119 @@ fn send_object(connection: &mut Connection) -> io::Result<()> {
     connection.get_mut().write_all(&object)
 }
 
+/// Blocks until the client disconnects.
+fn stall(connection: &mut Connection) -> io::Result<()> {
+    io::copy(connection, &mut io::sink()).map(drop)
+}
+
+/// Returns a bucket whose first request has succeeded.
+fn connected(store: AmazonS3Builder) -> Bucket {
+    let mut bucket = bucket(store);
+    bucket.timeouts.response = TIMEOUT;
+    bucket.get("name").expect("first request should succeed");
+    bucket
+}
+
+#[track_caller]
+fn assert_fails<T: std::fmt::Debug>(result: Result<T, ArchiveError>, cause: &str) {
+    assert!(
+        matches!(&result, Err(ArchiveError::Store { reason, .. }) if reason.contains(cause)),
+        "{result:?}"
+    );
+}
+
 #[test]
 fn transient_failures_are_retried() {
-    let bucket = bucket(serve(|number, connection| match number {
-        0 => send_head(connection, 503, 0),
-        // The server closes the connection before the first response, and in the middle of the
-        // second response.
-        1 => Ok(()),
-        2 => send_head(connection, 200, 1),
-        // The server hangs until the client disconnects.
-        3 => io::copy(connection, &mut io::sink()).map(drop),
+    let mut bucket = connected(serve(|number, connection| match number {
+        1 => send_head(connection, 503, 0),
+        // The server closes the connection before one response, and in the middle of the next.
+        2 => Ok(()),
+        3 => send_head(connection, 200, 1),
+        4 => stall(connection),
         _ => send_object(connection),
     }));
+    bucket.timeouts = TIMEOUTS;
     assert_eq!(bucket.get("name").expect("get"), "content");
 }
 
 #[test]
 fn permanent_failure_is_not_retried() {
-    let mut bucket = bucket(serve(|number, connection| match number {
-        0 => send_head(connection, 403, 0),
+    let bucket = connected(serve(|number, connection| match number {
+        1 => send_head(connection, 403, 0),
         _ => send_object(connection),
     }));
-    bucket.timeouts.idle = TIMEOUT;
-    assert!(matches!(
-        bucket.get("name"),
-        Err(ArchiveError::Store { .. })
-    ));
+    assert_fails(bucket.get("name"), "403");
+}
+
+#[test]
+fn first_request_is_not_retried() {
+    let bucket = bucket(serve(|number, connection| match number {
+        0 => send_head(connection, 400, 0),
+        _ => send_object(connection),
+    }));
+    assert_fails(bucket.get("name"), "");
 }
 
 #[test]
 fn retries_end_at_the_deadline() {
-    let mut bucket = bucket(serve(|_, connection| send_head(connection, 503, 0)));
+    let mut bucket = connected(serve(|number, connection| match number {
+        0 => send_object(connection),
+        _ => send_head(connection, 503, 0),
+    }));
     bucket.timeouts.retry = Duration::from_millis(50);
-    assert!(matches!(
-        bucket.get("name"),
-        Err(ArchiveError::Store { .. })
-    ));
+    assert_fails(bucket.get("name"), "503");
 }
 
 #[test]
-fn slow_download_outlasts_the_idle_timeout() {
+fn stalled_store_times_out() {
+    let stores = [
+        serve(|_, connection| stall(connection)),
+        serve(|_, connection| send_head(connection, 200, 1).and_then(|()| stall(connection))),
+    ];
+    let [silent, truncated] = stores.map(|store| {
+        let mut bucket = bucket(store);
+        bucket.timeouts.response = Duration::from_millis(100);
+        bucket
+    });
+    assert_fails(silent.put("name", b"content"), "no response");
+    for bucket in [silent, truncated] {
+        assert_fails(bucket.get("name"), "no response");
+        assert_fails(bucket.list(""), "no response");
+        assert_fails(bucket.dirs(""), "no response");
+    }
+}
+
+#[test]
+fn slow_download_outlasts_the_response_timeout() {
     let bucket = bucket(serve(|_, connection| {
-        let listing = format!("<ListBucketResult>{}</ListBucketResult>", " ".repeat(STEPS));
-        send_head(connection, 200, listing.len())?;
-        listing.bytes().try_for_each(|byte| {
+        let object = seal(None, "name", &incompressible(STEPS))?;
+        send_head(connection, 200, object.len())?;
+        object.iter().try_for_each(|byte| {
             thread::sleep(STEP);
-            connection.get_mut().write_all(&[byte])
+            connection.get_mut().write_all(&[*byte])
         })
     }));
-    assert!(bucket.list("").expect("list").is_empty());
+    assert_eq!(bucket.get("name").expect("get"), incompressible(STEPS));
 }
 
-/// Uploads to a server that reads the first `STEPS` chunks slowly.
-fn upload_slowly<const BYTES: usize, const STEP_BYTES: usize>() {
-    let store = serve(|_, connection| {
-        let mut buffer = vec![0; STEP_BYTES];
-        for step in 0..BYTES / STEP_BYTES {
-            connection.read_exact(&mut buffer)?;
-            if step < STEPS {
-                thread::sleep(STEP);
-            }
+#[test]
+fn large_upload_gets_more_time() {
+    const STEP_BYTES: usize = 80 << 10;
+    let bucket = bucket(serve(|_, connection| {
+        for _ in 0..STEPS {
+            connection.read_exact(&mut [0; STEP_BYTES])?;
+            thread::sleep(STEP);
         }
-        send_head(connection, 200, 0)
-    });
-    let (client, payload) = (
-        store.clone().build().expect("build"),
-        Bytes::from(vec![0; BYTES]),
-    );
-    let upload = async move {
-        let path = "name".into();
-        TIMEOUTS
-            .run(|| client.put(&path, payload.clone().into()), |_| {})
-            .await
-    };
-    bucket(store).wait(upload).expect("run").expect("put");
+        send_head(connection, 200, 0)?;
+        stall(connection)
+    }));
+    let content = incompressible(STEPS * STEP_BYTES);
+    bucket.put("name", &content).expect("put");
 }
 
-#[test]
-fn slow_upload_outlasts_the_idle_timeout() {
-    // The payload is larger than the data read in the slow steps plus the capacity of the socket
-    // buffers.
-    upload_slowly::<{ 48 << 20 }, { 256 << 10 }>();
-}
-
-#[test]
-fn upload_that_fits_into_socket_buffers_outlasts_the_idle_timeout() {
-    upload_slowly::<{ STEPS * (20 << 10) }, { 20 << 10 }>();
+fn incompressible(bytes: usize) -> Vec<u8> {
+    let words = (0..).flat_map(|at: u64| super::simulated::hash(at).to_le_bytes());
+    words.take(bytes).collect()
 }
 
 #[test]
@@ -167,19 +194,4 @@ fn panic_of_the_client_is_reported_as_a_store_failure() {
         matches!(result, Err(ArchiveError::Store { .. })),
         "{result:?}"
     );
-}
-
-#[test]
-fn redirects_are_not_followed() {
-    let bucket = bucket(serve(|number, connection| match number {
-        0 => write!(
-            connection.get_mut(),
-            "HTTP/1.1 307 -\r\nLocation: /elsewhere\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-        ),
-        _ => send_object(connection),
-    }));
-    assert!(matches!(
-        bucket.get("name"),
-        Err(ArchiveError::Store { .. })
-    ));
 }
