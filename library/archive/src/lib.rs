@@ -31,6 +31,7 @@ mod chain;
 mod clock;
 mod error;
 mod names;
+#[cfg(feature = "clap")]
 mod platform;
 mod read;
 mod request;

@@ -3,7 +3,6 @@
 //! On Windows, a new directory inherits the access control list of its parent.
 
 /// Returns a builder for a temporary directory that only its owner can access.
-#[cfg(feature = "clap")]
 pub(crate) fn private_temp_dir(prefix: &str) -> tempfile::Builder<'_, 'static> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(prefix);
@@ -14,7 +13,7 @@ pub(crate) fn private_temp_dir(prefix: &str) -> tempfile::Builder<'_, 'static> {
 
 /// Installs handlers for the termination signals. The future returns the exit code for the first
 /// signal that arrives.
-#[cfg(all(unix, feature = "clap"))]
+#[cfg(unix)]
 pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>> {
     use futures_util::future::select_all;
     use tokio::signal::unix::{SignalKind, signal};
@@ -37,7 +36,7 @@ pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>
 
 /// Returns whether this process ignores a signal, or `None` if that is unknown. Only Linux exposes
 /// this without unsafe code.
-#[cfg(all(unix, feature = "clap"))]
+#[cfg(unix)]
 fn is_ignored(signal: i32) -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let mask = status
@@ -47,7 +46,7 @@ fn is_ignored(signal: i32) -> Option<bool> {
     Some(mask & (1 << (signal - 1)) != 0)
 }
 
-#[cfg(all(windows, feature = "clap"))]
+#[cfg(windows)]
 pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>> {
     let mut interrupt = tokio::signal::windows::ctrl_c()?;
     Ok(async move {
@@ -57,7 +56,6 @@ pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>
 }
 
 /// Locks a directory until the result is dropped. Windows cannot open directories.
-#[cfg(feature = "clap")]
 pub(crate) fn lock_dir(dir: &std::path::Path) -> std::io::Result<Option<std::fs::File>> {
     let file = cfg!(unix).then(|| std::fs::File::open(dir)).transpose()?;
     match file.as_ref().map(std::fs::File::try_lock) {

@@ -17,7 +17,7 @@ const HOUR: u64 = 3_600_000_000_000;
 
 /// A timeline that has at least one segment.
 #[derive(Clone)]
-pub(crate) struct Candidate {
+pub(super) struct Candidate {
     pub id: TimelineId,
     /// The snapshots, oldest first.
     pub snapshots: Vec<SnapshotName>,
@@ -26,7 +26,7 @@ pub(crate) struct Candidate {
 }
 
 /// The start of a replay.
-pub(crate) struct Choice {
+pub(super) struct Choice {
     pub from: Candidate,
     pub snapshot: SnapshotName,
     /// The timeline whose starting point was requested.

@@ -27,7 +27,7 @@ impl Archive {
         Ok(self.choose(&RecoveryTarget::<()>::Newest)?.from.clock)
     }
 
-    pub(crate) fn choose<M>(&self, wanted: &RecoveryTarget<M>) -> Result<Choice> {
+    pub(super) fn choose<M>(&self, wanted: &RecoveryTarget<M>) -> Result<Choice> {
         let timelines = self.bucket.timelines()?;
         if let RecoveryTarget::BeginOf(id) = *wanted {
             return self.origin(find(&timelines, id)?);

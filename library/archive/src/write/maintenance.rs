@@ -8,7 +8,6 @@ use super::status::{Progress, Work};
 use super::task::Task;
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
-use crate::names::SnapshotName;
 use crate::segment::ChainEnd;
 use crate::time::duration_nanos;
 use crate::verify::Findings;
@@ -16,12 +15,10 @@ use crate::verify::Findings;
 /// The interval between two rounds, as a multiple of `max_lag`. It is at most one merge window.
 const INTERVAL: u32 = 300;
 
-/// The number of the interval in which a round started, and whether the timeline was restorable.
-type Round = (u64, bool);
-
 #[derive(Default)]
 pub(super) struct Maintenance {
-    latest: Option<(Round, Task<Option<Findings>>)>,
+    /// The latest round, and the number of the interval in which it started.
+    latest: Option<(u64, Task<Option<Findings>>)>,
 }
 
 impl Maintenance {
@@ -30,15 +27,10 @@ impl Maintenance {
         &mut self,
         job: &Job<M>,
         end: &ChainEnd,
-        snapshot: Option<SnapshotName>,
     ) -> Result<Option<Findings>> {
         let policy = job.bucket.merge_policy;
         let interval = duration_nanos(job.lag_multiple(INTERVAL)).clamp(1, policy.window);
-        let is_restorable = snapshot.is_some() && !end.is_gap();
-        let current = (
-            end.name.from.saturating_sub(policy.delay) / interval,
-            is_restorable,
-        );
+        let current = end.name.from.saturating_sub(policy.delay) / interval;
         if let Some((started, task)) = &mut self.latest {
             if !task.is_finished() {
                 return Ok(None);

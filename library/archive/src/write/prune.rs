@@ -41,6 +41,9 @@ fn prune_others(
     newest: SnapshotName,
     now: u64,
 ) -> Result<()> {
+    if timelines.iter().all(|other| other.id == own.id) {
+        return Ok(());
+    }
     // The oldest timeline that has been visited, among `own` and its ancestors.
     let mut successor = own;
     let downtimes = downtimes(bucket, own.id, now)?;

@@ -96,10 +96,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let (job, now, started_at) = (self.job, cluster_time(&self.job.replica), Instant::now());
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
-        if let Some(findings) = self
-            .maintenance
-            .advance(job, &self.end, self.snapshots.newest)?
-        {
+        if let Some(findings) = self.maintenance.advance(job, &self.end)? {
             job.progress.checked(Check::Periodic, findings.first());
             self.snapshots.replace_if_affected(&findings);
         }
