@@ -129,8 +129,7 @@ impl ReplicaOptions {
             .data_dir(&self.data_dir)
             .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
             .bootstrap(|bootstrap| bootstrap.wait_for_all = self.wait_for_all_initial_members)
-            .repair(|repair| repair.enabled = !self.no_self_healing)
-            .repair(|repair| repair.release = Some(env!("CARGO_PKG_VERSION").into()));
+            .repair(|repair| repair.enabled = !self.no_self_healing);
         if let Some(tls) = self.peer_tls.transport() {
             tls.check()?;
             builder = builder.tls(tls);

@@ -12,7 +12,6 @@ use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
-use crate::scrubber::Finding;
 use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::SnapshotRead;
 
@@ -38,8 +37,6 @@ pub enum EngineInput<M: RawStateMachine> {
     ChunkStored(StoredChunk),
     /// The result of reading from a snapshot that is being sent to the given follower.
     SnapshotRead(ReplicaId, SnapshotRead),
-    /// Corruption that a scan has found in the stored data.
-    Scrubbed(Finding),
     /// Another replica has rejected this one.
     Rejected(Rejected),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries

@@ -11,7 +11,7 @@
 //!
 //! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
-//! `addresses` locates the peers, `scrubber` finds corruption, and `telemetry` produces events.
+//! `addresses` locates the peers, and `telemetry` produces events.
 
 pub mod context;
 pub mod encoding;
@@ -38,7 +38,6 @@ mod machine;
 mod outputs;
 mod requests;
 mod scheduler;
-mod scrubber;
 mod snapshots;
 mod startup;
 mod state_machine;
@@ -74,12 +73,10 @@ pub use requests::outcome::{Outcome, ProposalResult, Waiter};
 pub use requests::reads::ReadTask;
 pub use requests::submission::Submission;
 pub use scheduler::Scheduler;
-pub use scrubber::{Finding, Scrubber};
 pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
 pub use snapshots::snapshot_sender::SnapshotRead;
 pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};
 pub use snapshots::stream::{ChunkWriter, FullSnapshot, read_with};
-pub use startup::missing_state::{MissingState, SnapshotRejected};
 pub use startup::reconcile::{newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;

@@ -86,6 +86,8 @@ pub trait RawStateMachine: Sized + Send + 'static {
     ///
     /// # Errors
     /// If this method fails, the replica reports the error, keeps its log and continues to run.
+    /// If a snapshot for another replica fails with [`io::ErrorKind::InvalidData`], the replica
+    /// repairs itself once the other members form a majority.
     fn snapshot(&self) -> io::Result<Self::Snapshot>;
 
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.

@@ -117,8 +117,8 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// Returns a hash of the state, which enables the detection of diverged replicas.
     ///
     /// Replicas periodically compare their digests at the same index, and a replica whose digest
-    /// differs from that of the majority is repaired. No commands are applied while this method
-    /// runs, so maintain the hash incrementally if the state is large.
+    /// differs from that of the majority stops. No commands are applied while this method runs,
+    /// so maintain the hash incrementally if the state is large.
     fn digest(&self) -> Option<u64> {
         None
     }

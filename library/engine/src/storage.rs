@@ -109,18 +109,6 @@ pub trait LogReader: Send + Sync + 'static {
     fn free_bytes(&self) -> Option<u64> {
         None
     }
-
-    /// Scans the log for corruption. Returns a description of it, and the index up to which the log
-    /// must be compacted to remove it. `pause` receives the number of bytes read, and ends the scan
-    /// by returning `false`. Only the built-in storage is scanned.
-    #[doc(hidden)]
-    fn verify(
-        &self,
-        pause: &mut dyn FnMut(usize) -> bool,
-    ) -> Result<Option<(String, u64)>, StorageError> {
-        let _ = pause;
-        Ok(None)
-    }
 }
 
 /// A snapshot store that keeps the two newest snapshots.
@@ -154,12 +142,6 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     ///
     /// Fails if the snapshot does not exist or cannot be read.
     fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError>;
-
-    /// Returns the positions of the stored snapshots, for periodic corruption checks. The default
-    /// implementation returns none.
-    fn positions(&self) -> Vec<LogId> {
-        Vec::new()
-    }
 
     /// Removes the snapshots up to and including `index`, which a durable state machine no longer
     /// needs.

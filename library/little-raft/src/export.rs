@@ -8,6 +8,7 @@ use little_raft_engine::FullSnapshot;
 use little_raft_engine::error::{ReadError, StorageError};
 use little_raft_engine::pending::Pending;
 use little_raft_engine::raw::{RawStateMachine, Snapshot};
+use little_raft_node::{Corruption, NodeInput};
 
 use crate::replica::Replica;
 
@@ -46,10 +47,13 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if the first entry has been compacted, the log cannot be read, or the
     /// replica has stopped.
     pub fn export_entries(&self, first: u64, max_bytes: usize) -> Pending<Vec<Entry>, ReadError> {
-        let status = self.runtime().status.clone();
+        let runtime = self.runtime().clone();
         self.runtime().export(move |applier| {
             // Beyond the durable index, the storage may still hold entries that have been replaced.
-            let entries = applier.applied_entries(first, status.get().durable, max_bytes);
+            let entries = applier.applied_entries(first, runtime.status.get().durable, max_bytes);
+            if let Err(StorageError::Corrupt(text)) = &entries {
+                runtime.push(NodeInput::Unreadable(Corruption::Log(text.to_string())));
+            }
             entries.map_err(|error| match error {
                 StorageError::Compacted(_) => ReadError::Compacted { index: first },
                 error => ReadError::Storage(error),

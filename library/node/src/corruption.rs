@@ -1,6 +1,6 @@
-//! The kinds of corruption, which determine which data a repair discards.
+//! The kinds of corruption that self-healing repairs.
 
-use std::fmt;
+use std::{fmt, io};
 
 use little_raft_engine::error::{StartError, StopReason, StorageError};
 
@@ -8,47 +8,46 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Corruption {
-    /// The log is corrupt. A durable state machine keeps its state.
+    /// The log is corrupt.
     Log(String),
-    /// A snapshot or a durable state machine is corrupt. The member keeps its log and its vote.
+    /// A snapshot or the state of a durable state machine is missing or corrupt.
     State(String),
-    /// The state has diverged from the majority's at this index. It is kept for diagnosis.
-    Diverged(u64),
     /// The log is empty, and was created for the wrong cluster.
     WrongCluster,
 }
 
 impl Corruption {
-    /// Returns the corruption that has ended an engine. A panic does not count, because it would
-    /// recur after a repair.
+    /// Returns the corruption that has ended an engine. A panic or a divergence does not count,
+    /// because a repair would hide the bug that caused it.
     pub fn of(reason: &StopReason) -> Option<Self> {
         match reason {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
             StopReason::CorruptState(text) => Some(Self::State(text.to_string())),
             StopReason::WrongCluster => Some(Self::WrongCluster),
-            StopReason::Diverged { index } => Some(Self::Diverged(*index)),
             _ => None,
         }
     }
 
-    /// Returns the stop reason of a replica whose start found this corruption.
-    pub fn stop_reason(&self) -> StopReason {
-        match self {
-            Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
-            Self::WrongCluster => StopReason::WrongCluster,
-            Self::State(text) => StopReason::CorruptState(text.as_str().into()),
-            Self::Diverged(index) => StopReason::Diverged { index: *index },
-        }
-    }
-
-    /// Returns the corrupt data that must be moved aside before an engine can start. A missing
-    /// state is not included, because it only has to be fetched.
+    /// Returns the corruption that has prevented a start.
     pub fn of_start(error: &StartError) -> Option<Self> {
         match error {
             StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),
             StartError::CorruptState(text) => Some(Self::State(text.clone())),
-            StartError::Diverged { index, .. } => Some(Self::Diverged(*index)),
             _ => None,
+        }
+    }
+
+    /// Returns the corruption that has made a snapshot unreadable.
+    pub fn of_snapshot(error: &io::Error) -> Option<Self> {
+        (error.kind() == io::ErrorKind::InvalidData).then(|| Self::State(error.to_string()))
+    }
+
+    /// Returns the stop reason of a replica that has found this corruption.
+    pub fn stop_reason(&self) -> StopReason {
+        match self {
+            Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
+            Self::State(text) => StopReason::CorruptState(text.as_str().into()),
+            Self::WrongCluster => StopReason::WrongCluster,
         }
     }
 }
@@ -57,9 +56,6 @@ impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(text) | Self::State(text) => f.write_str(text),
-            Self::Diverged(index) => {
-                write!(f, "its state diverged from the majority at index {index}")
-            }
             Self::WrongCluster => f.write_str("its data directory was empty"),
         }
     }

@@ -4,6 +4,7 @@ use little_raft_engine::error::StopReason;
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, Scheduler};
 
+use crate::corruption::Corruption;
 use crate::jobs::Job;
 
 /// An input to a running node.
@@ -12,8 +13,9 @@ pub enum NodeInput<M: RawStateMachine> {
     Engine(EngineInput<M>),
     /// Stops the engine for this reason, after a leader has transferred leadership.
     Stop(StopReason),
-    /// Requests a job.
-    Request(Job),
+    /// A read has found corruption in old data, without which the replica can keep serving. The
+    /// engine stops for a repair once the other members form a majority.
+    Unreadable(Corruption),
     /// A job has finished. Unless its work is complete, it runs again after a backoff.
     Finished(Job, bool),
 }

@@ -15,8 +15,8 @@ pub enum Job {
     RecordMembers,
     /// Run [`Bootstrap::check_cluster`](crate::bootstrap::Bootstrap::check_cluster).
     CheckCluster,
-    /// Scan the log and the snapshots for corruption.
-    Scrub,
+    /// Run [`others_form_majority`](crate::others_form_majority). The job is complete once they do.
+    AwaitMajority,
     /// Release the resources of an incoming snapshot whose sender has stopped.
     PauseSnapshot,
 }
@@ -75,20 +75,20 @@ mod tests {
 
     #[test]
     fn requests_during_a_job_are_merged_into_one_more_run() {
-        let mut timer = JobTimer::new(Job::Scrub, Duration::MAX);
+        let mut timer = JobTimer::new(Job::RecordMembers, Duration::MAX);
         timer.schedule(0, Duration::ZERO);
-        assert_eq!(timer.poll(0), Some(Job::Scrub));
+        assert_eq!(timer.poll(0), Some(Job::RecordMembers));
         (1..3).for_each(|now| timer.schedule(now, Duration::ZERO));
         assert_eq!(timer.poll(3), None);
         timer.finished(4, true);
-        assert_eq!(timer.poll(4), Some(Job::Scrub));
+        assert_eq!(timer.poll(4), Some(Job::RecordMembers));
         timer.finished(5, true);
         assert_eq!(timer.deadline(), None);
     }
 
     #[test]
     fn incomplete_job_is_retried_with_backoff() {
-        let mut timer = JobTimer::new(Job::Scrub, Duration::from_millis(300));
+        let mut timer = JobTimer::new(Job::RecordMembers, Duration::from_millis(300));
         let delays = [false, false, false, true, false].map(|is_complete| {
             timer.due_at = None;
             timer.finished(0, is_complete);

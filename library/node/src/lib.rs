@@ -31,7 +31,9 @@ pub use jobs::Job;
 pub use lifecycle::{Host, Node, Step};
 pub use peer::{Demotion, PeerReply, SLOW_PROBE};
 pub use random::random;
-pub use repair::{MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer};
+pub use repair::{
+    MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer, others_form_majority,
+};
 pub use running::Running;
 pub use staging::staged;
 pub use status::{ApplyError, Follower, SharedStatus, Status};

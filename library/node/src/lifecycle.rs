@@ -13,7 +13,7 @@
 //! `littleraft` and the simulator.
 
 use std::collections::BTreeSet;
-use std::mem::{self, Discriminant, discriminant};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,14 +22,13 @@ use little_raft_engine::error::{StartError, StopReason, StorageError};
 use little_raft_engine::event::Event;
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_engine::storage::Storage;
-use little_raft_engine::{Engine, MissingState, StartingReplica, Workers};
+use little_raft_engine::{Engine, StartingReplica, Workers};
+use little_raft_wal::CorruptDirectory;
 
 use crate::bootstrap::{Bootstrap, Directory, Stored};
 use crate::corruption::Corruption;
 use crate::peer::{PeerReply, SLOW_PROBE};
-use crate::repair::{
-    MemberFile, MemberFileWriter, Peers, PendingRepair, RepairError, Repairer, Work,
-};
+use crate::repair::{MemberFile, MemberFileWriter, Peers, RepairError, Repairer};
 use crate::running::Running;
 use crate::staging::staged;
 use crate::status::SharedStatus;
@@ -96,20 +95,29 @@ pub struct Node<M: RawStateMachine> {
     bootstrap: Bootstrap,
     repairer: Option<Repairer>,
     probe_timeout: Duration,
-    /// The errors that were repaired since the storage was last opened. Each kind is repaired only
-    /// once, so that a persistent error cannot cause an endless loop.
-    repaired: Vec<Discriminant<StartError>>,
+    /// Whether each remedy was tried since an engine last started, so that a persistent error
+    /// cannot cause an endless loop.
+    has_tried_repair: bool,
     has_tried_locally: bool,
 }
 
 enum State<M: RawStateMachine> {
-    /// The data directory is read next. A state machine is kept if the repair did not affect it.
+    /// The data directory is read next. The state machine is kept after the local remedy.
     Opening(Option<M>),
     /// The cluster is determined next, and the storage is opened.
     Discovering(M, Box<dyn Storage>, Box<Stored>),
     Running(Box<Running<M>>),
-    Repairing(PendingRepair<M>),
+    Repairing(PendingRepair),
     Stopped,
+}
+
+/// A repair that is retried until the other members allow it to complete.
+struct PendingRepair {
+    corruption: Corruption,
+    /// The error with which the start failed, or `None` if a running replica found the corruption.
+    error: Option<StartError>,
+    /// The data directory, which the first attempt reads and locks.
+    old: Option<Box<CorruptDirectory>>,
 }
 
 /// The outcome of [`Node::step`].
@@ -124,7 +132,7 @@ pub enum Step {
     FoundCorruption,
     /// The repair is waiting for peers, for this reason. The next step follows after the delay.
     Waiting(String, Duration),
-    /// The repair has moved data aside, or has fetched a snapshot.
+    /// The repair has moved the data aside.
     Repaired,
     /// The node has stopped, because the repair failed. The second field is the error that the
     /// corruption caused, unless a running engine found it.
@@ -147,7 +155,7 @@ impl<M: RawStateMachine> Node<M> {
             bootstrap,
             repairer,
             probe_timeout: FIRST_PROBE,
-            repaired: Vec::new(),
+            has_tried_repair: false,
             has_tried_locally: false,
         }
     }
@@ -167,8 +175,9 @@ impl<M: RawStateMachine> Node<M> {
             State::Running(_) => panic!("engine should have been stopped"),
         };
         step.unwrap_or_else(|error| match Corruption::of_start(&error) {
-            Some(corruption) if self.may_repair(&error) => {
-                self.begin(corruption, Some(error), Work::MoveAside(None))
+            Some(corruption) if self.repairer.is_some() && !self.has_tried_repair => {
+                self.has_tried_repair = true;
+                self.begin(corruption, Some(error))
             }
             _ => Step::Failed(error),
         })
@@ -196,7 +205,7 @@ impl<M: RawStateMachine> Node<M> {
         let state = mem::replace(&mut self.state, State::Stopped);
         if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.repairer.is_some())
         {
-            self.repair(found);
+            self.begin(found, None);
         }
         if let State::Running(running) = state {
             running.stop();
@@ -211,11 +220,6 @@ impl<M: RawStateMachine> Node<M> {
     /// Returns the status, which outlives the node.
     pub fn status(&self) -> &Arc<SharedStatus> {
         &self.status
-    }
-
-    /// Begins a repair, while no engine is running.
-    pub fn repair(&mut self, corruption: Corruption) {
-        self.begin(corruption, None, Work::MoveAside(None));
     }
 
     /// Returns whether the next step may wait for a peer.
@@ -249,11 +253,6 @@ impl<M: RawStateMachine> Node<M> {
             State::Repairing(repair) => Some(&repair.corruption),
             _ => None,
         }
-    }
-
-    /// Returns whether a repair is fetching a snapshot, for which the state machine stays open.
-    pub fn is_fetching(&self) -> bool {
-        matches!(&self.state, State::Repairing(repair) if matches!(repair.work, Work::Fetch(..)))
     }
 
     fn read_directory(
@@ -324,7 +323,13 @@ impl<M: RawStateMachine> Node<M> {
         let opened = StartingReplica::open_with(storage, &expected, &mut machine, now, import);
         let replica = match opened {
             Ok(replica) => replica,
-            Err(error) => return self.repair_with(machine, error, host),
+            Err(StartError::Storage(StorageError::Corrupt(text)))
+                if self.repair_log(&machine, &text) =>
+            {
+                self.state = State::Opening(Some(machine));
+                return Ok(Step::Continue);
+            }
+            Err(error) => return Err(error),
         };
         let has_lost_log = stored.directory != Directory::Log;
         if let Some(file) = stored
@@ -359,7 +364,6 @@ impl<M: RawStateMachine> Node<M> {
         engine.configure_addresses(host.now(), bootstrap.advertised.clone(), &members);
         workers.files.snapshots = staged(workers.snapshots.clone(), workers.applier.machine());
         workers.files.observer = Some(status.observer.clone());
-        workers.scrubber.observer = Some(status.observer.clone());
         workers.applier.observer = Some(status.observer.clone());
 
         let repair = member_file.as_ref().and_then(MemberFileWriter::last_repair);
@@ -371,38 +375,18 @@ impl<M: RawStateMachine> Node<M> {
             status.emit(&warning);
         }
         host.start_workers(workers, member_file)?;
-        let scrub_interval = self.repairer.as_ref().map(|it| it.options.scrub_interval);
         let peers = bootstrap.foreign_peers.clone();
-        let running = Running::new(host.now(), engine, status.clone(), peers, scrub_interval);
+        let running = Running::new(
+            host.now(),
+            engine,
+            status.clone(),
+            peers,
+            self.repairer.is_some(),
+        );
         self.state = State::Running(Box::new(running));
-        self.repaired.clear();
+        self.has_tried_repair = false;
         self.has_tried_locally = false;
         Ok(())
-    }
-
-    /// Begins a repair that needs the state machine, or returns the error if there is none.
-    fn repair_with(
-        &mut self,
-        machine: M,
-        error: StartError,
-        host: &mut impl Host<M>,
-    ) -> Result<Step, StartError> {
-        match &error {
-            _ if !self.may_repair(&error) => Err(error),
-            StartError::Storage(StorageError::Corrupt(text)) if self.repair_log(&machine, text) => {
-                self.state = State::Opening(Some(machine));
-                Ok(Step::Continue)
-            }
-            StartError::Corrupt(text) => {
-                let storage = host.storage();
-                let identity = storage.identity()?.ok_or_else(|| error.clone())?;
-                let mut missing = Box::new(MissingState::open(storage, &identity)?);
-                missing.snapshots = staged(missing.snapshots, &machine);
-                let corruption = Corruption::State(text.clone());
-                Ok(self.begin(corruption, Some(error), Work::Fetch(missing, machine)))
-            }
-            _ => Err(error),
-        }
     }
 
     /// Returns whether the log was repaired without any peer. This is tried once per start.
@@ -427,35 +411,31 @@ impl<M: RawStateMachine> Node<M> {
         matches!(outcome, Ok(true))
     }
 
-    fn may_repair(&self, error: &StartError) -> bool {
-        self.repairer.is_some() && !self.repaired.contains(&discriminant(error))
-    }
-
-    fn begin(&mut self, corruption: Corruption, error: Option<StartError>, work: Work<M>) -> Step {
-        let action = match work {
-            Work::Fetch(..) => "fetches the state from another member",
-            Work::MoveAside(_) => "attempts a repair",
-        };
-        tracing::warn!(id = %self.bootstrap.settings.id, "{corruption}; this member {action}");
+    fn begin(&mut self, corruption: Corruption, error: Option<StartError>) -> Step {
+        let id = self.bootstrap.settings.id;
+        tracing::warn!(%id, "{corruption}; this member attempts a repair");
         self.probe_timeout = SLOW_PROBE;
         self.backoff.reset();
-        self.repaired.extend(error.as_ref().map(discriminant));
         self.state = State::Repairing(PendingRepair {
             corruption,
             error,
-            work,
+            old: None,
         });
         Step::FoundCorruption
     }
 
-    fn attempt(&mut self, mut repair: PendingRepair<M>, host: &impl Host<M>) -> Step {
+    fn attempt(&mut self, mut repair: PendingRepair, host: &impl Host<M>) -> Step {
         let repairer = self.repairer.as_ref().ok_or(RepairError::Alone);
-        match repairer.and_then(|it| repair.attempt(it, &host.peers(), unix_time(host))) {
+        let outcome = repairer.and_then(|repairer| {
+            let old = match &mut repair.old {
+                Some(old) => old,
+                unread => unread.insert(Box::new(repairer.inspect()?)),
+            };
+            repairer.repair(old, &repair.corruption, &host.peers(), unix_time(host))
+        });
+        match outcome {
             Ok(()) => {
-                self.state = State::Opening(match repair.work {
-                    Work::Fetch(_, machine) => Some(machine),
-                    Work::MoveAside(_) => None,
-                });
+                self.state = State::Opening(None);
                 Step::Repaired
             }
             Err(RepairError::Waiting(reason)) => {

@@ -23,29 +23,26 @@ pub struct PeerReply {
     pub has_leader: bool,
     /// The members.
     pub members: Vec<Member>,
-    /// The version of the peer's state machine.
-    pub version: String,
     /// The index of the last entry that the peer has applied.
     pub applied: u64,
 }
 
 impl PeerReply {
-    /// Describes the replica that has this status and this version of the state machine.
-    pub fn new(status: &Status, version: String) -> Self {
+    /// Describes the replica that has this status.
+    pub fn new(status: &Status) -> Self {
         Self {
             cluster: status.cluster_id,
             instance: status.instance,
             token_hash: status.token_hash,
             has_leader: status.leader.is_some(),
             members: status.members.to_vec(),
-            version,
             applied: status.applied,
         }
     }
 }
 
 codec_struct! {
-    PeerReply { cluster, instance, token_hash, members, version, has_leader, applied }
+    PeerReply { cluster, instance, token_hash, members, has_leader, applied }
 }
 
 /// A stopped member's request to be demoted to learner.

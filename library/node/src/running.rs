@@ -9,6 +9,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Engine, EngineInput, EngineOutputs, FileWork, Scheduler};
 
 use crate::bootstrap::ForeignPeers;
+use crate::corruption::Corruption;
 use crate::input::NodeInput;
 use crate::jobs::{Job, JobTimer};
 use crate::status::SharedStatus;
@@ -16,11 +17,8 @@ use crate::status::SharedStatus;
 /// The maximum time that a stopping leader waits for a leadership transfer, because there may be no
 /// replica that can take over.
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
-/// The interval at which a replica with an empty log checks its cluster, and at which a failed
-/// write of the member file is retried.
+/// The longest interval at which an incomplete job is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The longest backoff between two scans while corruption is being repaired in place.
-const RESCAN_MAX: Duration = Duration::from_secs(60);
 /// The time for which requests for a job are collected, so that a peer cannot keep it running.
 const REQUEST_DELAY: Duration = Duration::from_millis(100);
 /// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
@@ -37,7 +35,8 @@ pub struct Running<M: RawStateMachine> {
     foreign_peers: ForeignPeers,
     /// The timers of the jobs that this node has.
     timers: Vec<JobTimer>,
-    scrub_interval: Duration,
+    /// The corruption whose repair waits until the other members form a majority.
+    unreadable: Option<Corruption>,
     /// The membership version and the instance id for which the member file was last updated.
     recorded: Option<(u64, Option<InstanceId>)>,
     /// The reason of a requested stop, and the deadline of its leadership transfer.
@@ -45,19 +44,18 @@ pub struct Running<M: RawStateMachine> {
 }
 
 impl<M: RawStateMachine> Running<M> {
-    /// `scrub_interval` is `None` without self-healing.
     pub(crate) fn new(
         now: Now,
         engine: Engine<M>,
         status: Arc<SharedStatus>,
         foreign_peers: ForeignPeers,
-        scrub_interval: Option<Duration>,
+        is_self_healing: bool,
     ) -> Self {
         let mut timers = vec![JobTimer::new(Job::PauseSnapshot, RETRY_MAX)];
-        if let Some(interval) = scrub_interval {
+        if is_self_healing {
             timers.push(JobTimer::new(Job::RecordMembers, RETRY_MAX));
             timers.push(JobTimer::new(Job::CheckCluster, RETRY_MAX));
-            timers.push(JobTimer::new(Job::Scrub, interval.min(RESCAN_MAX)));
+            timers.push(JobTimer::new(Job::AwaitMajority, RETRY_MAX));
         }
         let mut running = Self {
             engine,
@@ -65,11 +63,10 @@ impl<M: RawStateMachine> Running<M> {
             status,
             foreign_peers,
             timers,
-            scrub_interval: scrub_interval.unwrap_or(Duration::MAX),
+            unreadable: None,
             recorded: None,
             stopping: None,
         };
-        running.schedule(now, Job::Scrub, running.scrub_interval);
         if running.engine.raft().last().index == 0 {
             running.schedule(now, Job::CheckCluster, RETRY_MAX);
         }
@@ -156,14 +153,28 @@ impl<M: RawStateMachine> Running<M> {
         match input {
             NodeInput::Engine(_) => unreachable!("scheduler should receive the engine's inputs"),
             NodeInput::Stop(reason) => self.begin_stop(now, reason),
-            NodeInput::Request(job) => self.schedule(now, job, REQUEST_DELAY),
+            NodeInput::Unreadable(corruption) => self.postpone_repair(now, corruption),
             NodeInput::Finished(job, is_complete) => {
                 self.timer(job)
                     .for_each(|it| it.finished(now.monotonic, is_complete));
-                if job == Job::Scrub {
-                    self.schedule(now, job, self.scrub_interval);
+                if let (Job::AwaitMajority, true, Some(found)) =
+                    (job, is_complete, &self.unreadable)
+                {
+                    self.begin_stop(now, found.stop_reason());
                 }
             }
+        }
+    }
+
+    /// A repair takes this replica out of service, and needs a majority of the other members.
+    fn postpone_repair(&mut self, now: Now, corruption: Corruption) {
+        if self.unreadable.is_none() {
+            self.status.observer.warn(format!(
+                "found corruption in old data: {corruption}; this member keeps serving, and needs \
+                 a repair once the other members form a majority"
+            ));
+            self.unreadable = Some(corruption);
+            self.schedule(now, Job::AwaitMajority, Duration::ZERO);
         }
     }
 

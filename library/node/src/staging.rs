@@ -66,10 +66,6 @@ impl SnapshotFiles for StagedFiles {
         self.files.open(position)
     }
 
-    fn positions(&self) -> Vec<LogId> {
-        self.files.positions()
-    }
-
     fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
         self.files.remove_up_to(index)
     }

@@ -23,12 +23,8 @@ pub struct CorruptDirectory {
     pub identity: Option<Identity>,
     /// The hard state before the first corruption.
     pub hard_state: HardState,
-    /// The position after which the readable log starts.
-    pub base: LogId,
     /// The last entry before the first corruption.
     pub last: LogId,
-    /// Whether the log is intact, and has every entry from the first.
-    pub is_complete: bool,
     /// The names of the log's files and subdirectories, in the order in which they must be deleted.
     /// This order ensures that a partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
@@ -56,7 +52,7 @@ impl CorruptDirectory {
         }
         let lock = lock(disk, dir)?;
         let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
-        let (log, is_intact) = match &identity {
+        let log = match &identity {
             Some(identity) => read_log(disk, dir, identity.directory_id)?,
             None => Default::default(),
         };
@@ -66,9 +62,7 @@ impl CorruptDirectory {
         Ok(Self {
             identity,
             hard_state: log.hard_state,
-            base: log.base.position,
             last: LogId::new(log.last, log.term_at(log.last).unwrap_or(0)),
-            is_complete: is_intact && log.base.position.index == 0 && log.last > 0,
             names,
             _lock: Some(lock),
         })
@@ -89,7 +83,7 @@ impl CorruptDirectory {
     }
 }
 
-fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<(LogState, bool), OpenError> {
+fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, OpenError> {
     match unless_corrupt(Manifest::load(disk, dir, directory_id))? {
         Some(manifest) => readable_part(disk, dir, directory_id, manifest.listed()),
         None => Ok(Default::default()),

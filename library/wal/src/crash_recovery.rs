@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::error::{Corruption, OpenError, ReadError, unless_corrupt};
+use crate::error::{Corruption, OpenError, unless_corrupt};
 use crate::identity::other_format;
 use crate::log_state::{LogState, Run};
 use crate::manifest::{LogOffset, SegmentList};
@@ -78,17 +78,17 @@ pub(crate) fn recover(
     read_segments(disk, dir, listed, &mut Scan::new(directory_id))
 }
 
-/// Returns the log up to the first corruption, and whether it has none. An I/O error is not treated
-/// as corruption, because the rest of the log may be intact.
+/// Returns the log up to the first corruption. An I/O error is not treated as corruption,
+/// because the rest of the log may be intact.
 pub(crate) fn readable_part(
     disk: &dyn Disk,
     dir: &Path,
     directory_id: u64,
     listed: SegmentList,
-) -> Result<(LogState, bool), OpenError> {
+) -> Result<LogState, OpenError> {
     let mut scan = Scan::new(directory_id);
     let found = unless_corrupt(read_segments(disk, dir, listed, &mut scan))?;
-    Ok(found.map_or((scan.log, false), |found| (found.log, true)))
+    Ok(found.map_or(scan.log, |found| found.log))
 }
 
 /// Replays the records that follow the last corruption into a copy of `empty`. The end of the log
@@ -317,45 +317,6 @@ pub(crate) fn read_header(
         HeaderState::Unused => Ok(None),
         HeaderState::Newer(version) => Err(other_format(&segment.path, version)),
     }
-}
-
-/// Verifies the header of a segment in use, and its batches up to `end`. Returns the header, or
-/// `None` if `pause` has ended the scan.
-pub(crate) fn verify_segment(
-    segment: &Segment,
-    directory_id: u64,
-    end: u64,
-    pause: &mut dyn FnMut(usize) -> bool,
-) -> Result<Option<SegmentHeader>, ReadError> {
-    let failed = |error| match error {
-        OpenError::Io { source, .. } => ReadError::io(&segment.path, source),
-        other => ReadError::io(&segment.path, io::Error::other(other)),
-    };
-    let identity = segment_identity(directory_id, segment.number);
-    let mut window = Window::new(segment);
-    let mut offset = SEGMENT_HEADER_BYTES as u64;
-    let bytes = window.at(0, offset).map_err(failed)?;
-    let HeaderState::InUse(header) = SegmentHeader::parse(bytes, identity) else {
-        return Err(Corruption::new(&segment.path, 0, "the header is invalid").into());
-    };
-    let mut scan = Scan::new(directory_id);
-    scan.chain = header.chain;
-    while offset < end {
-        let batch = scan.batch_at(&mut window, identity, offset);
-        let Some((batch, body)) = batch.map_err(failed)? else {
-            return Err(Corruption::new(&segment.path, offset, "the batch is invalid").into());
-        };
-        scan.chain = Chain {
-            next: batch.number + 1,
-            checksum: batch.checksum,
-        };
-        let bytes = batch_bytes(body.len());
-        offset += bytes as u64;
-        if !pause(bytes) {
-            return Ok(None);
-        }
-    }
-    Ok(Some(header))
 }
 
 /// The state of a scan along the chain of batches.

@@ -16,7 +16,6 @@
 //! - `log_state.rs` holds the in-memory state of the log.
 //! - `crash_recovery.rs` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
-//! - `verify.rs` finds corrupt segments while the log is open.
 //! - `snapshot.rs` stores snapshots, independently of the log.
 //! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
@@ -42,7 +41,6 @@ mod small_file;
 mod snapshot;
 mod suffix;
 mod survivor;
-mod verify;
 mod wal;
 
 #[cfg(test)]
@@ -56,10 +54,9 @@ pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use identity::{Bootstrap, fresh_directory_id};
 pub use maintenance::Maintainer;
 pub use reader::Reader;
-pub use real_disk::{RealDisk, drop_from_page_cache};
+pub use real_disk::RealDisk;
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use survivor::{OfflineWal, Rewrite};
-pub use verify::CorruptSegment;
 pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
-use crate::error::{AppendError, Corruption};
+use crate::error::AppendError;
 use crate::log_state::LogState;
 use crate::manifest::{LogOffset, Manifest, SegmentList};
 use crate::segment::{Segment, segment_path};
@@ -51,9 +51,6 @@ pub(crate) struct Index {
     pub(crate) active_bytes: u64,
     /// The end of the newest synced batch.
     pub(crate) synced: LogOffset,
-    /// The number of the last segment that was found to be corrupt, and its corruption. The segment
-    /// may have been dropped since.
-    pub(crate) corrupt: Option<(u64, Corruption)>,
 }
 
 /// The state that only maintenance modifies.
@@ -146,13 +143,6 @@ impl Shared {
         }
     }
 
-    /// Returns whether the segment may be corrupt. That includes all segments before a corrupt one,
-    /// because verification does not reach them.
-    pub(crate) fn is_corrupt(&self, segment: u64) -> bool {
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
-        matches!(index.corrupt, Some((newest, _)) if segment <= newest)
-    }
-
     pub(crate) fn maintain(&self) -> Result<Appended, AppendError> {
         let mut maintenance = self.maintenance();
         self.check_open()?;
@@ -210,15 +200,13 @@ impl Shared {
     fn recycle(&self, maintenance: &mut MaintenanceState, segment: Arc<Segment>) {
         let path = segment.path.clone();
         let full_size = segment.bytes == self.options.segment_bytes();
-        // A corrupt file may occupy bad sectors.
-        let intact = !self.is_corrupt(segment.number);
         // Do not reuse the file while a reader still holds it, because the reader would see
         // overwritten data.
         let unread = Arc::try_unwrap(segment).is_ok();
         // When the disk is nearly full, new segments are created smaller than this file and so
         // cannot reuse it. Keeping the file would only take up space that the new segments need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
-        if intact && unread && full_size && has_room && maintenance.recycled.len() < RECYCLED_MAX {
+        if unread && full_size && has_room && maintenance.recycled.len() < RECYCLED_MAX {
             let name = path.with_extension("recycled");
             if self.disk.rename(&path, &name).is_ok() {
                 maintenance.recycled.push(name);

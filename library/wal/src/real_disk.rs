@@ -185,18 +185,6 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
-/// file cannot be opened, or on systems other than Linux.
-pub fn drop_from_page_cache(path: &Path) {
-    #[cfg(target_os = "linux")]
-    if let Ok(file) = std::fs::File::open(path) {
-        // A failure only delays the detection of corruption.
-        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = path;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

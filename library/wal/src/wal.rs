@@ -223,7 +223,6 @@ impl Wal {
                 segment: found.active.number,
                 offset: found.end,
             },
-            corrupt: None,
         };
         let manifest = &maintenance.manifest;
         let manifest = (manifest.file().clone(), manifest.path().to_path_buf());
@@ -289,7 +288,6 @@ impl Wal {
     /// Panics if a write's entries are not contiguous with the log.
     pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, AppendError> {
         self.shared.check_open()?;
-        self.leave_corrupt_segment()?;
         if writes.is_empty() {
             return Ok(self.shared.appended());
         }
@@ -303,24 +301,6 @@ impl Wal {
         };
         self.commit(writes, runs);
         Ok(self.shared.appended())
-    }
-
-    /// Starts a new segment if the active segment is corrupt, so that it can be dropped. The new
-    /// segment's opening record preserves the hard state and the snapshot metadata.
-    fn leave_corrupt_segment(&mut self) -> Result<(), AppendError> {
-        if !self.shared.is_corrupt(self.active.number) {
-            return Ok(());
-        }
-        let mut buffer = BytesMut::new();
-        self.with_log(|log| encode_batch(&mut buffer, SEGMENT_HEADER_BYTES, Some(log), &[]));
-        match self.write_next_segment(&mut buffer, self.shared.options.kept_bytes()) {
-            Ok(_) => self.commit(&[], Vec::new()),
-            // Continue in the corrupt segment, because rejecting writes would be worse. The next
-            // append tries again.
-            Err(AppendError::NoSpace { .. }) => {}
-            Err(error) => return Err(error),
-        }
-        Ok(())
     }
 
     /// Stores the snapshot metadata from `writes` ahead of the writes themselves, and drops the
@@ -576,7 +556,7 @@ impl Drop for Wal {
     }
 }
 
-pub(crate) fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
+fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
     if !file
         .is_at(path)
         .map_err(|error| ReadError::io(path, error))?

@@ -55,7 +55,7 @@ pub fn check_running_replicas_are_repaired(
     cluster.moment();
 }
 
-/// Starts a replica with a corrupt log before its peers, one of which has a corrupt `state_file`. Its
+/// Starts a replica with a corrupt log and a corrupt `state_file` before its peers. Its
 /// `health` endpoint must report the wait, and must succeed once the peers are up.
 pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, health: &str) {
     let cluster = Archived::new(binary, 3);
@@ -72,7 +72,7 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
     drop(replicas);
     for file in [
         cluster.path("1/manifest"),
-        cluster.path("2/state").join(state_file),
+        cluster.path("1/state").join(state_file),
     ] {
         fs::write(file, "not what was written").unwrap();
     }

@@ -107,7 +107,6 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::SnapshotSaved(base) => self.snapshot_saved(now, base),
             EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
-            EngineInput::Scrubbed(finding) => self.repair_in_place(now, finding),
             EngineInput::Rejected(rejected) => self.rejected(rejected),
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {

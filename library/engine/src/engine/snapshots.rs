@@ -8,8 +8,7 @@ use little_raft_core::{Input, Now, ReplicaId, SnapshotMeta};
 use super::Engine;
 use crate::event::Event;
 use crate::machine::applier::ApplyWork;
-use crate::raw::{Kind, RawStateMachine};
-use crate::scrubber::Finding;
+use crate::raw::RawStateMachine;
 use crate::snapshots::compaction::ActiveFollower;
 use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::{SenderAction, SnapshotRead};
@@ -40,32 +39,6 @@ impl<M: RawStateMachine> Engine<M> {
         });
         if let Some(index) = self.compaction.due(followers) {
             self.raft.step(now, Input::Compact(index));
-        }
-    }
-
-    /// Takes the next step toward removing corrupt data. The engine keeps no state for the repair,
-    /// because the scrubber repeats its finding until the corruption is gone.
-    pub(super) fn repair_in_place(&mut self, now: Now, finding: Finding) {
-        // No local state can replace a witness's entries, and a full replica may still need the
-        // intact ones. A witness therefore waits until the leader allows it to drop them.
-        if M::Kind::IS_WITNESS {
-            return;
-        }
-        match finding {
-            Finding::CorruptSnapshot { index } => {
-                self.compaction.forget(index);
-                self.outputs.apply.push(ApplyWork::Persist(index));
-            }
-            // The entries are compacted, or will be once they are applied and reported again.
-            Finding::CorruptLog { through, .. }
-                if through <= self.raft.base().index || through > self.applied.index => {}
-            Finding::CorruptLog { through, snapshot } => {
-                if self.compaction.discard(through, snapshot) {
-                    self.raft.step(now, Input::Compact(through));
-                } else {
-                    self.outputs.apply.push(ApplyWork::Persist(through));
-                }
-            }
         }
     }
 

@@ -13,11 +13,10 @@ use crate::pending::Abandoned;
 mod propose;
 mod start;
 
-/// The hint that is appended to errors about a corrupt log or snapshot that has not been repaired.
-const CORRUPTION_HINT: &str = "this replica's votes and entries can no longer be trusted: if a majority of the other \
-     members is up, self-healing repairs it, or you can remove it from the cluster, move the \
-     directory aside and add it as a new member; otherwise keep all data directories, and \
-     recover the cluster or restore a backup";
+/// The hint that is appended to errors about corruption that has not been repaired.
+const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-healing repairs this \
+    replica, or you can remove it from the cluster, move its data aside and add it as a new member; \
+    otherwise keep all data directories, and run `recover` on a healthy member or restore a backup";
 
 /// A peer's rejection of a connection from this replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -455,7 +454,7 @@ pub enum StopReason {
     #[error("{0}; {CORRUPTION_HINT}")]
     Corrupt(Arc<str>),
     /// The state machine reported that its state is corrupt, and the state was not repaired.
-    #[error("the state is corrupt: {0}")]
+    #[error("the state is corrupt: {0}; {CORRUPTION_HINT}")]
     CorruptState(Arc<str>),
     /// The replica failed to start after it had contacted its peers, or after a repair.
     #[error("the replica failed to start: {error}")]
@@ -468,13 +467,14 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The replica's state has diverged from that of the majority.
+    /// The replica's state has diverged from that of the majority. It is not repaired automatically,
+    /// because that would hide a bug in `apply`.
     #[error(
-        "the state diverged from the majority at index {index}; possible causes: members restored \
-         from different points in time, a non-deterministic state machine, an incomplete \
-         snapshot, binaries that apply a command differently, or faulty memory; this replica may hold \
-         entries that no other replica has, so save its data directory first, then remove the \
-         replica and add a new one"
+        "the state diverged from the majority at index {index}; possible causes: a \
+         non-deterministic state machine, an incomplete snapshot, binaries that apply a command \
+         differently, members restored from different points in time, or faulty memory; to wipe \
+         this replica, move its data directory and its state aside, keep them for analysis, and \
+         restart it"
     )]
     Diverged {
         /// The index at which the states were compared.

@@ -118,18 +118,11 @@ pub enum StartError {
     /// The state machine could not be restored.
     #[error("the state machine could not be restored: {0}")]
     Machine(Arc<io::Error>),
-    /// The snapshot or persisted state that precedes the first log entry is missing or corrupt.
-    #[error(
-        "{0}; if another member has the state, self-healing repairs this replica, or you can \
-         remove it from the cluster, move its data aside and add it as a new member; otherwise \
-         keep all data directories, and recover the cluster or restore a backup"
-    )]
-    Corrupt(String),
-    /// The state of a durable state machine is corrupt, and was not repaired.
-    #[error("{0}")]
+    /// The state of a durable state machine, or the snapshot that precedes the first log entry, is
+    /// missing or corrupt, and was not repaired.
+    #[error("{0}; {CORRUPTION_HINT}")]
     CorruptState(String),
-    /// During an earlier run, this replica's state was found to have diverged, and it was not
-    /// repaired.
+    /// During an earlier run, this replica's state was found to have diverged.
     #[error(
         "{}; to start with the diverged state anyway, delete {}",
         StopReason::Diverged { index: *index }, marker.display()

@@ -87,8 +87,7 @@ pub struct Repair {
     pub started_at: SystemTime,
     /// The time at which the repair finished, or `None` while it is in progress.
     pub finished_at: Option<SystemTime>,
-    /// The directory to which the old data was moved. The directory is deleted after the repair,
-    /// unless the repair was caused by a diverged state.
+    /// The directory to which the old data was moved. It is deleted after the repair.
     pub old_data: Option<PathBuf>,
     /// The reason why the repair is waiting for the other members, if it is.
     pub waiting: Option<String>,

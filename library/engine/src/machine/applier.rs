@@ -22,7 +22,6 @@ use crate::pending::Responder;
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::Waiter;
 use crate::requests::reads::ReadTask;
-use crate::snapshots::snapshot_sender::SnapshotRead;
 use crate::snapshots::source::Source;
 use crate::snapshots::stream::FullSnapshot;
 use crate::storage::{LogReader, SnapshotFiles};
@@ -118,9 +117,6 @@ pub enum ApplyWork<M: RawStateMachine> {
     Source(SourceRequest),
     /// Take a snapshot of the applied state, at a user's request.
     Snapshot(Responder<u64, ReadError>),
-    /// Store the state so that it replaces corrupt data up to the given index: take a new snapshot,
-    /// or report the durable index of a durable state machine.
-    Persist(u64),
     /// Report the result of saving a snapshot, so that the next snapshot can be taken.
     Saved(Result<SnapshotMeta, Arc<str>>),
     /// Export entries or a view of the state.
@@ -190,7 +186,7 @@ pub enum SnapshotJob<V> {
     /// Save a snapshot to storage.
     Save(SnapshotMeta, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
-    Serve(ReplicaId, Source<V>),
+    Serve(ReplicaId, io::Result<Source<V>>),
 }
 
 impl<M: RawStateMachine> Applier<M> {
@@ -287,30 +283,19 @@ impl<M: RawStateMachine> Applier<M> {
                 done.input = Some(EngineInput::Raft(Input::Answer(query, answer)));
             }
             ApplyWork::Source(wanted) => {
-                done.job = self
-                    .source(wanted)
-                    .map(|source| SnapshotJob::Serve(wanted.to, source));
-                let failed = done.job.is_none().then_some(wanted.to);
-                done.input = failed.map(|to| EngineInput::SnapshotRead(to, SnapshotRead::Failed));
+                let source = self.source(wanted);
                 // These are the only snapshots that a durable state machine takes.
                 if self.state.is_durable() {
-                    let text =
-                        |to| format!("cannot create a snapshot for {to}; see the log").into();
-                    self.snapshot_error = failed.map(text);
+                    let text = format!("cannot create a snapshot for {}; see the log", wanted.to);
+                    self.snapshot_error = source.is_err().then(|| text.into());
                 }
+                done.job = Some(SnapshotJob::Serve(wanted.to, source));
             }
             ApplyWork::Snapshot(answer) => {
                 self.snapshot_requests
                     .push((self.state.position().index, answer));
                 done.job = self.snapshot_if_due();
             }
-            // The request is repeated for as long as it is needed.
-            ApplyWork::Persist(index) if self.saving || self.applied().index < index => {}
-            ApplyWork::Persist(_) if self.state.is_durable() => {
-                self.state.sync()?;
-                done.applied = Some(self.report_durable());
-            }
-            ApplyWork::Persist(_) => done.job = self.take_snapshot(),
             ApplyWork::Saved(saved) => {
                 self.saving = false;
                 match saved {
@@ -550,21 +535,6 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(self.progress())
     }
 
-    /// Polls a durable state machine, and removes the snapshots that it no longer needs.
-    fn report_durable(&mut self) -> Applied {
-        let durable = M::Kind::last_persisted(&self.state.machine).map(|(at, _)| at.index);
-        // Directly after an installation, the snapshot is still needed. See `remove_received`.
-        if let Some(durable) = durable.filter(|_| self.applied().index > self.installed) {
-            // A snapshot that was received but never installed is obsolete too.
-            self.received.get_or_insert(durable);
-            self.remove_received(durable);
-        }
-        Applied {
-            durable,
-            ..self.progress()
-        }
-    }
-
     /// Returns a progress report that is not the result of a batch.
     fn progress(&self) -> Applied {
         Applied {
@@ -578,32 +548,24 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Returns a snapshot for another replica, or logs a warning if none is available. A saved
-    /// snapshot is preferred to a new one, because other replicas have saved the same bytes and can
-    /// therefore resume the transfer if it is interrupted.
-    pub fn source(&self, wanted: SourceRequest) -> Option<Source<M::Snapshot>> {
+    /// Returns a snapshot for another replica. A saved snapshot is preferred to a new one, because
+    /// other replicas have saved the same bytes and can therefore resume an interrupted transfer.
+    fn source(&self, wanted: SourceRequest) -> io::Result<Source<M::Snapshot>> {
         let reaches = |at: LogId| at.index >= wanted.index_min;
         let does =
             |base: &&SnapshotMeta| reaches(base.position) && Some(base.position) != wanted.except;
         if let Some(base) = self.newest.as_ref().filter(does) {
             let opened = self.snapshots.open(base.position).map_err(io::Error::other);
             match opened.and_then(|stream| Source::kept(base.clone(), stream)) {
-                Ok(source) => return Some(source),
+                Ok(source) => return Ok(source),
                 Err(error) => {
                     let at = base.position;
                     self.warn(format!("cannot read the snapshot at {at}: {error}"));
                 }
             }
         }
-        let to = wanted.to;
-        let warn = |error: &io::Error| {
-            self.warn(format!("cannot create a snapshot for {to}: {error}"));
-        };
-        let view = self
-            .take_view(|| self.state.snapshot_for(to))
-            .inspect_err(warn)
-            .ok()?;
-        Some(Source::made(self.state.base(), wanted.number, view))
+        let view = self.take_view(|| self.state.snapshot_for(wanted.to))?;
+        Ok(Source::made(self.state.base(), wanted.number, view))
     }
 
     fn warn(&self, text: String) {

@@ -36,8 +36,6 @@ pub(crate) struct Compaction {
     next_sample: u64,
     /// The free space on the log's disk, if known.
     pub free_bytes: Option<u64>,
-    /// The durable index of a durable state machine.
-    stored: u64,
 }
 
 /// The total size of the applied entries up to an index.
@@ -66,7 +64,6 @@ impl Compaction {
             samples: VecDeque::new(),
             next_sample: 0,
             free_bytes: None,
-            stored: 0,
         };
         compaction.next_sample = compaction.step_bytes();
         // Only the newest entries were read at startup, so use their average size as an estimate
@@ -92,7 +89,6 @@ impl Compaction {
     /// Records the durable index of a durable state machine. The state machine no longer needs the
     /// entries up to that index.
     pub fn stored(&mut self, index: u64) {
-        self.stored = index;
         self.free = self.free.max(self.tail_start(index).min(index));
     }
 
@@ -122,22 +118,6 @@ impl Compaction {
     pub fn installed(&mut self, index: u64) {
         self.remember(index);
         self.cut_at(self.cut.max(index));
-    }
-
-    /// Records that the snapshot at `index` is corrupt, so that the log is not compacted up to it.
-    pub fn forget(&mut self, index: u64) {
-        self.saved.retain(|saved| *saved != index);
-    }
-
-    /// Returns whether the log can be compacted up to `index` immediately, regardless of the
-    /// retained tail and the followers. This requires that the durable index or the `verified`
-    /// snapshot covers `index`.
-    pub fn discard(&mut self, index: u64, verified: Option<u64>) -> bool {
-        let is_covered = index <= self.stored.max(verified.unwrap_or(0));
-        if is_covered {
-            self.cut_at(self.cut.max(index));
-        }
-        is_covered
     }
 
     /// Returns the index up to which the log should be compacted now, if enough entries can be
@@ -204,7 +184,7 @@ impl Compaction {
 
     fn remember(&mut self, snapshot: u64) {
         // A snapshot replaces an earlier one at the same index.
-        self.forget(snapshot);
+        self.saved.retain(|saved| *saved != snapshot);
         self.saved.push_back(snapshot);
         while self.saved.len() > 2 {
             self.saved.pop_front();

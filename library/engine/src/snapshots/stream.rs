@@ -1,6 +1,6 @@
 //! The snapshot stream format, which ends in a checksum, and its division into chunks.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use little_raft_core::Codec;
@@ -13,8 +13,6 @@ use crate::raw::{RawStateMachine, Snapshot};
 const MAGIC: [u8; 4] = *b"LRS5";
 /// The size of the checksum at the end of a stream.
 pub const TRAILER_BYTES: usize = 4;
-const COPY_BYTES: usize = 256 << 10;
-const CHECKSUM_DIFFERS: &str = "the snapshot is corrupt: checksum mismatch";
 
 /// A view of the whole replicated state.
 ///
@@ -73,17 +71,6 @@ pub fn read_with<T>(
     // Prefer the stream's own error, because a parser may ignore a failed read or report it as
     // corruption.
     stream.failure.map_or(parsed, Err)
-}
-
-/// Copies a stream to its end, and verifies that it is an intact [`FullSnapshot`].
-pub fn copy_verified(stream: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
-    let mut out = ChecksumWriter { out, checksum: 0 };
-    io::copy(&mut BufReader::with_capacity(COPY_BYTES, stream), &mut out)?;
-    if is_intact(out.checksum) {
-        Ok(())
-    } else {
-        Err(invalid(CHECKSUM_DIFFERS))
-    }
 }
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
@@ -153,7 +140,7 @@ impl TrailerReader {
         if trailer == Some(self.checksum.to_le_bytes()) {
             Ok(())
         } else {
-            Err(invalid(CHECKSUM_DIFFERS))
+            Err(invalid("the snapshot is corrupt: checksum mismatch"))
         }
     }
 

@@ -60,7 +60,7 @@ pub fn recover<M: RawStateMachine>(
             at.position.max(stored.unwrap_or_default()),
         );
         let corruption = describe_corruption(files, begins);
-        return Err(StartError::Corrupt(format!(
+        return Err(StartError::CorruptState(format!(
             "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
              missing or corrupt ({corruption})"
         )));
@@ -215,9 +215,7 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, opened: 
     let log = &opened.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
-    // A snapshot that ends before the start of the log cannot be used. In that case, leave the
-    // state machine unchanged, because the same instance is reused when the replica restarts after
-    // the repair.
+    // A snapshot that ends before the start of the log cannot be used, so keep the state unchanged.
     let is_followed = newest.position.index >= log.base.position.index;
     ahead
         && is_followed

@@ -13,7 +13,6 @@ use crate::log_writer::LogWriter;
 use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
 use crate::raw::{Kind, RawStateMachine};
-use crate::scrubber::Scrubber;
 use crate::snapshots::files::FileWorker;
 use crate::startup::import::import;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
@@ -36,8 +35,6 @@ pub struct Workers<M: RawStateMachine> {
     pub files: FileWorker,
     /// Applies committed entries.
     pub applier: Applier<M>,
-    /// Scans the log and the snapshots for corruption.
-    pub scrubber: Scrubber,
     /// Stores snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
@@ -132,12 +129,10 @@ impl StartingReplica {
         }
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
         let state = Replicated::new(machine, at, sessions, applier.max_sessions);
-        let scrubber = Scrubber::new(reader.clone(), snapshots.clone(), state.is_durable());
         let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
         engine.watch_encoding(applier.is_encoding.clone());
         let workers = Workers {
             files: FileWorker::new(reader, snapshots.clone()),
-            scrubber,
             applier,
             snapshots,
             log: LogWriter::new(self.storage),

@@ -36,7 +36,6 @@ mod proposals;
 mod readmission;
 mod reads;
 mod requests;
-mod scrub;
 mod sessions;
 mod slow_network;
 mod snapshots;

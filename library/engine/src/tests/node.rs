@@ -171,6 +171,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
                 self.inbox.push(EngineInput::SnapshotSaved(Ok(base)));
             }
             Some(SnapshotJob::Serve(to, source)) => {
+                let source = source.unwrap();
                 let (label, (offsets, requested)) = (source.label().clone(), channel());
                 let found = SnapshotRead::Found(ChunkReader { label, offsets });
                 self.inbox.push(EngineInput::SnapshotRead(to, found));

@@ -136,8 +136,8 @@ impl<M: RawStateMachine> Driver<M> {
             }
             // A stop interrupts requests, so the outcome of the step is meaningless.
             _ if self.host.settings.stopping.is_cancelled() => return self.check_stop(),
-            Step::FoundCorruption if !self.node.is_fetching() => self.host.before_repair(),
-            Step::Continue | Step::FoundCorruption | Step::Repaired => {}
+            Step::FoundCorruption => self.host.before_repair(),
+            Step::Continue | Step::Repaired => {}
             Step::Blocked(reason) => {
                 self.host.runtime.become_idle();
                 self.log_wait(format!(
@@ -189,8 +189,7 @@ fn stop_reason(error: &StartError) -> StopReason {
     match error {
         StartError::Stopped(reason) => reason.clone(),
         _ => StopReason::StartFailed {
-            is_corrupt: matches!(error, StartError::Corrupt(_))
-                || Corruption::of_start(error).is_some(),
+            is_corrupt: Corruption::of_start(error).is_some(),
             error: error.to_string().into(),
         },
     }

@@ -287,8 +287,8 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
-    /// The replica then neither scans for corruption nor [repairs](Self::repair) it, and logs a
-    /// warning about that at startup. It also has no member file, so enable
+    /// The replica then does not [repair](Self::repair) corruption, and logs a warning about that
+    /// at startup. It also has no member file, so enable
     /// [`wait_for_all`](BootstrapOptions::wait_for_all) if its storage can be lost.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
@@ -356,7 +356,7 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// `open` opens or creates the state in the given [directory](Self::state_dir). It must fail
     /// with [`InvalidData`](io::ErrorKind::InvalidData) if the state is corrupt. The library then
-    /// moves the directory aside, calls `open` again and fetches the state from another replica.
+    /// moves the directory aside, calls `open` again and catches up from the other replicas.
     /// Any other error leaves the directory untouched.
     ///
     /// `open` is also called after each [repair](Self::repair) of a running replica, once the
@@ -420,7 +420,6 @@ impl<M: RawStateMachine> Builder<M> {
     /// Returns a runtime without an engine.
     fn create_runtime(&self, max_message_bytes: usize) -> Arc<Runtime<M>> {
         let settings = RuntimeSettings {
-            repairer: self.repairer.clone(),
             timeout: self.options.timeout,
             chunk_bytes: self.chunk_bytes(max_message_bytes),
             stopping: self.stopping.clone(),

@@ -11,18 +11,16 @@ impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as
     /// [`options`](Self::options).
     ///
-    /// A running replica repairs corrupt applied entries and snapshots from its own state, and only
-    /// reports warnings. When it detects other corruption, or that its state has diverged, it drops
-    /// the state machine, moves the affected data aside, calls the factory again and catches up
-    /// from the other members. Its [`Replica`](crate::Replica) handles stay valid. During such a
-    /// repair, requests fail with
+    /// A replica that finds corruption in its log, a snapshot or its state drops the state machine,
+    /// moves all its data aside, calls the factory again and catches up from the other members. Its
+    /// [`Replica`](crate::Replica) handles stay valid. During the repair, requests fail with
     /// [`Repairing`](crate::error::ProposeError::Repairing), and
     /// [`Status::repair`](crate::status::Status::repair) shows the cause.
     ///
-    /// Data is discarded only if the cluster can replace it. Repairing a corrupt state or snapshot
-    /// requires one other member, and any other repair requires a majority of the other members. If
-    /// they are unavailable, the replica keeps its data and waits indefinitely, and
-    /// [`Repair::waiting`](crate::status::Repair::waiting) shows the reason.
+    /// A repair requires a majority of the other members. Without one, the replica keeps its data
+    /// and waits indefinitely, and [`Repair::waiting`](crate::status::Repair::waiting) shows the
+    /// reason. A replica that only fails to read old data for another member keeps serving until
+    /// then. A replica whose state has diverged is not repaired, and stops.
     ///
     /// Repairing corruption also requires the built-in storage and a transport that implements
     /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
@@ -55,14 +53,12 @@ impl<M: RawStateMachine> Builder<M> {
             return None;
         }
         let (dir, state) = self.member_paths();
-        let options = self.repair_options.clone();
         Some(Repairer {
             replica: Some(self.id),
             log_dir: self.chosen_data_dir(),
             state,
             addresses: self.plan_bootstrap().addresses,
-            version: options.release.clone().unwrap_or_default(),
-            options,
+            options: self.repair_options.clone(),
             waits_for_all: self.bootstrap.wait_for_all,
             ..Repairer::new(dir)
         })

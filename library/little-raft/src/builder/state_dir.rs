@@ -16,7 +16,7 @@ const STARTED_EMPTY: &str = "state-started-empty";
 pub(super) struct Layout {
     /// The member's directory, which contains the data directory and the state.
     pub(super) dir: PathBuf,
-    /// The files and directories that a repair of the state moves aside.
+    /// The files and directories that a repair moves aside.
     pub(super) state: Vec<PathBuf>,
 }
 
@@ -24,7 +24,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the directory of a durable state machine. Defaults to `state` in the
     /// [`data_dir`](Self::data_dir).
     ///
-    /// The library creates the directory, and renames it to repair a corrupt state, so it must not
+    /// The library creates the directory, and renames it during a repair, so it must not
     /// be a mount point or contain unrelated files.
     pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.state_dir = Some(dir.into());
@@ -47,9 +47,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// Lets a durable state machine share the directory `dir` with the log and with other files of
     /// the application. [`data_dir`](Self::data_dir) must be a subdirectory of `dir`.
     ///
-    /// The state machine is opened in `dir` itself, which the library does not create. A repair of
-    /// the state moves only the paths in `state` aside, in the given order. The member file is next
-    /// to `dir`.
+    /// The state machine is opened in `dir` itself, which the library does not create. A repair
+    /// moves only the log and the paths in `state` aside, the latter in the given order. The member
+    /// file is next to `dir`.
     pub fn layout(
         mut self,
         dir: impl Into<PathBuf>,

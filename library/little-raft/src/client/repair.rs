@@ -1,10 +1,8 @@
 //! The requests that a node sends to its peers while it has no engine.
 
-use std::io::{self, Read};
 use std::time::Duration;
 
-use little_raft_core::message::InstallSnapshot;
-use little_raft_core::{Codec, Identity, Member, Membership, ReplicaId, SnapshotMeta};
+use little_raft_core::{Codec, Member, Membership};
 use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
 use crate::client::blocking::{BlockingClient, TRANSIT, after, decode_response};
@@ -51,16 +49,6 @@ impl Peers for RemotePeers {
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), RepairError> {
         Ok(self.client(peer).demote(demotion)?)
     }
-
-    fn download(
-        &self,
-        peer: &Member,
-        own: &Identity,
-        index_min: u64,
-    ) -> io::Result<(SnapshotMeta, Box<dyn Read>)> {
-        let (meta, download) = self.client(peer).download(own, index_min)?;
-        Ok((meta, Box::new(download)))
-    }
 }
 
 impl From<Failure> for RepairError {
@@ -96,69 +84,12 @@ impl BlockingClient {
         let reply = self.call(&Request::Members, after(Duration::MAX));
         Codec::from_bytes(reply.ok()?).ok()
     }
-
-    /// Starts downloading a snapshot from one replica. The snapshot must cover the log at least up
-    /// to `index_min`.
-    pub(crate) fn download(
-        self,
-        own: &Identity,
-        index_min: u64,
-    ) -> io::Result<(SnapshotMeta, Download)> {
-        let member = (own.cluster, own.replica);
-        let chunk = self.chunk(member, Some(index_min))?;
-        let base = chunk.base.clone();
-        let download = Download {
-            client: self,
-            member,
-            chunk,
-        };
-        Ok((base, download))
-    }
-
-    fn chunk(
-        &self,
-        (cluster, id): (u64, ReplicaId),
-        index_min: Option<u64>,
-    ) -> io::Result<InstallSnapshot> {
-        let request = Request::Chunk {
-            cluster,
-            id,
-            index_min,
-        };
-        let reply = self.call(&request, after(Duration::MAX));
-        Codec::from_bytes(reply.map_err(io::Error::other)?).map_err(io::Error::other)
-    }
-}
-
-/// A reader for a snapshot that is downloaded from another replica.
-pub(crate) struct Download {
-    client: BlockingClient,
-    /// The cluster id and the replica id of the downloading member.
-    member: (u64, ReplicaId),
-    /// The unread part of the latest chunk.
-    chunk: InstallSnapshot,
-}
-
-impl Read for Download {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.chunk.data.is_empty() && !self.chunk.done {
-            let next = self.client.chunk(self.member, None)?;
-            let place =
-                |chunk: &InstallSnapshot| (chunk.base.position, chunk.content, chunk.offset);
-            if place(&next) != place(&self.chunk) {
-                return Err(io::Error::other("received a chunk of a different snapshot"));
-            }
-            self.chunk = next;
-        }
-        let count = out.len().min(self.chunk.data.len());
-        out[..count].copy_from_slice(&self.chunk.data.split_to(count));
-        self.chunk.offset = self.chunk.offset.saturating_add(count as u64);
-        Ok(count)
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use bytes::Bytes;
     use little_raft_core::Message;
 

@@ -17,13 +17,6 @@ pub(crate) enum Request {
     Demote(Demotion),
     /// Returns a `PeerReply`.
     PeerInfo,
-    /// Returns the next snapshot chunk for a member of this cluster. If `index_min` is set, the
-    /// request starts a new download of a snapshot that covers that index.
-    Chunk {
-        cluster: u64,
-        id: ReplicaId,
-        index_min: Option<u64>,
-    },
     /// Adds a new replica, and returns the cluster id once the replica is a member.
     Join(JoinRequest),
     /// Transfers leadership on behalf of a follower, and returns the id of the new leader.
@@ -81,7 +74,6 @@ impl Failure {
 codec_enum! {
     Request as "request" {
         Members = 0, Demote(demotion) = 1, PeerInfo = 2, Join(joiner) = 3, Transfer { instance, to } = 4,
-        Chunk { cluster, id, index_min } = 5,
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2,

@@ -1,22 +1,18 @@
 //! Runs the occasional blocking work of an engine, on threads that start on demand.
 
-use std::fs;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, FileWork, FileWorker, Scrubber};
+use little_raft_engine::{FileWork, FileWorker};
 use little_raft_node::pool::{self, Pool};
-use little_raft_node::{Bootstrap, Job, MemberFileWriter, NodeInput, clock};
-use little_raft_wal::drop_from_page_cache;
+use little_raft_node::{
+    Bootstrap, Corruption, Job, MemberFileWriter, NodeInput, clock, others_form_majority,
+};
 
 use super::Runtime;
 use super::stop::lock;
 use crate::client::RemotePeers;
-
-/// The number of bytes that a scan reads between two pauses, which limits it to 10 MB/s.
-const SCAN_BYTES: usize = 1_000_000;
-const SCAN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The background work of one engine. Dropping it waits for the queued file operations.
 pub(crate) struct Background<M: RawStateMachine> {
@@ -28,7 +24,6 @@ pub(crate) struct Background<M: RawStateMachine> {
 
 struct State {
     files: Mutex<FileWorker>,
-    scrubber: Mutex<Scrubber>,
     member_file: Option<(Mutex<MemberFileWriter>, Bootstrap)>,
 }
 
@@ -37,12 +32,10 @@ impl<M: RawStateMachine> Background<M> {
         runtime: &Arc<Runtime<M>>,
         peers: RemotePeers,
         files: FileWorker,
-        scrubber: Scrubber,
         member_file: Option<(MemberFileWriter, Bootstrap)>,
     ) -> Self {
         let state = State {
             files: Mutex::new(files),
-            scrubber: Mutex::new(scrubber),
             member_file: member_file.map(|(writer, bootstrap)| (Mutex::new(writer), bootstrap)),
         };
         Self {
@@ -61,15 +54,14 @@ impl<M: RawStateMachine> Background<M> {
                 if !runtime.cancellation.is_cancelled() {
                     runtime.push(files.run(work));
                 }
-                if std::mem::take(&mut files.has_found_corruption) {
-                    runtime.push(NodeInput::Request(Job::Scrub));
+                if let Some(text) = files.corruption.take() {
+                    runtime.push(NodeInput::Unreadable(Corruption::Log(text.to_string())));
                 }
             })
         }));
     }
 
-    /// Runs a job on its own thread, so that a long scan or an unresponsive peer delays nothing
-    /// else.
+    /// Runs a job on its own thread, so that an unresponsive peer delays nothing else.
     pub(super) fn start(&self, job: Job) {
         let (state, peers) = (self.state.clone(), self.peers.clone());
         let started = self.runtime.spawn("raft-job", move |runtime| {
@@ -105,33 +97,13 @@ impl State {
                 status.get().last_index > 0
             }
             (Job::RecordMembers | Job::CheckCluster, None) => true,
-            (Job::Scrub, _) => scan(runtime, &mut lock(&self.scrubber)),
+            (Job::AwaitMajority, _) => others_form_majority(&status.get(), peers),
             (Job::PauseSnapshot, _) => {
                 lock(&self.files).pause_snapshot();
                 true
             }
         }
     }
-}
-
-/// Scans the stored data, and returns whether it is intact.
-fn scan<M: RawStateMachine>(runtime: &Runtime<M>, scrubber: &mut Scrubber) -> bool {
-    let log_dir = runtime.settings.repairer.iter().map(|it| &it.log_dir);
-    let dirs = log_dir.flat_map(|dir| [dir.clone(), dir.join("snapshots")]);
-    for file in dirs.flat_map(fs::read_dir).flatten().flatten() {
-        drop_from_page_cache(&file.path());
-    }
-    let mut read = 0;
-    let mut pause = |bytes| {
-        read += bytes;
-        let steps = (read / SCAN_BYTES) as u32;
-        read %= SCAN_BYTES;
-        !runtime.cancellation.wait(SCAN_PAUSE * steps)
-    };
-    if let Some(finding) = scrubber.scan(&mut pause) {
-        runtime.push(EngineInput::Scrubbed(finding));
-    }
-    !scrubber.is_repairing()
 }
 
 impl<M: RawStateMachine> Drop for Background<M> {

@@ -44,14 +44,13 @@ use little_raft_engine::pending::{Pending, Responder};
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
 use little_raft_node::pool::Pool;
-use little_raft_node::{Bootstrap, MemberFileWriter, NodeInput, Repairer, SharedStatus};
+use little_raft_node::{Bootstrap, MemberFileWriter, NodeInput, SharedStatus};
 
 pub(crate) use self::background::Background;
 use self::idle::INVITATIONS;
 pub(crate) use self::idle::{Invitation, Invitations};
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
-use self::read_snapshot::Downloads;
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
 use crate::cancel::Cancellation;
@@ -61,8 +60,6 @@ use crate::transport::Cluster;
 
 /// The settings of a runtime, and the state that it shares with the startup code.
 pub(crate) struct RuntimeSettings {
-    /// The settings for repairs. Without them, corruption stops the replica.
-    pub(crate) repairer: Option<Repairer>,
     /// The default timeout of requests.
     pub(crate) timeout: std::time::Duration,
     /// The size of outgoing snapshot chunks.
@@ -102,7 +99,6 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     /// The transport, which the driver owns.
     cluster: OnceLock<Weak<dyn Cluster>>,
     pub(crate) status: Arc<SharedStatus>,
-    downloads: Mutex<Downloads>,
     /// The handler for peer requests, which is set once the replica has a handle.
     request_handler: OnceLock<RequestHandler>,
     requests: Arc<Pool>,
@@ -129,7 +125,6 @@ impl<M: RawStateMachine> Runtime<M> {
             blocked: Mutex::default(),
             cluster: OnceLock::new(),
             status: Arc::new(status),
-            downloads: Mutex::default(),
             request_handler: OnceLock::new(),
             requests: Pool::on_demand("raft-respond", network::REQUESTS_MAX),
             routes: Mutex::default(),
@@ -143,7 +138,6 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Clears all state of the previous engine, and accepts inputs for the next one.
     pub(crate) fn open(&self) {
         *lock(&self.blocked) = Blocked::default();
-        *lock(&self.downloads) = Some(Default::default());
         self.cancellation.reset();
         self.invitations.close();
         self.log.open();
@@ -166,7 +160,6 @@ impl<M: RawStateMachine> Runtime<M> {
             log,
             files,
             applier,
-            scrubber,
             snapshots,
         } = workers;
         let cluster = peers.0.cluster.clone();
@@ -177,22 +170,16 @@ impl<M: RawStateMachine> Runtime<M> {
             workers::apply(runtime, applier, &snapshots)
         })
         .inspect_err(|_| self.end_workers())?;
-        Ok(Background::new(self, peers, files, scrubber, member_file))
+        Ok(Background::new(self, peers, files, member_file))
     }
 
     /// Queues an input from one of the replica's own threads.
-    fn push(&self, input: impl Into<NodeInput<M>>) {
+    pub(crate) fn push(&self, input: impl Into<NodeInput<M>>) {
         self.inbox.push(input.into());
     }
 
     pub(crate) fn warn(&self, text: String) {
         self.status.observer.warn(text);
-    }
-
-    /// Returns the user-defined version of the state machine.
-    pub(crate) fn version(&self) -> String {
-        let repairer = self.settings.repairer.as_ref();
-        repairer.map_or_else(String::new, |it| it.version.clone())
     }
 
     /// Installs the handler for peer requests.

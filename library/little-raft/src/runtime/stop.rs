@@ -93,7 +93,6 @@ impl<M: RawStateMachine> Runtime<M> {
         self.cancellation.cancel();
         self.log.close();
         self.apply.close();
-        *lock(&self.downloads) = None;
         // A worker thread may spawn another worker thread before it exits, so loop until none
         // remain.
         while let Some(worker) = { lock(&self.workers).pop() } {

@@ -2,11 +2,10 @@
 
 mod joining;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Change, ChangeError, Codec, Membership, ReplicaId};
+use little_raft_core::{Change, ChangeError, Codec, Membership};
 use little_raft_engine::error::{MembersError, ReadError, TransferError};
 use little_raft_engine::raw::{Kind, RawStateMachine};
 use little_raft_node::{Demotion, PeerReply, Status};
@@ -14,7 +13,6 @@ use little_raft_node::{Demotion, PeerReply, Status};
 use crate::client::request::{Failure, Request};
 use crate::members::MemberChange;
 use crate::replica::Replica;
-use crate::runtime::Runtime;
 
 type Reply = Result<Bytes, Failure>;
 
@@ -49,9 +47,7 @@ fn serve<M: RawStateMachine>(
 ) -> Option<Reply> {
     Some(match request {
         Request::Members => members(replica, time)?.map(|members| members.to_bytes()),
-        Request::Demote(Demotion { cluster, .. }) | Request::Chunk { cluster, .. }
-            if cluster != replica()?.status().cluster_id =>
-        {
+        Request::Demote(Demotion { cluster, .. }) if cluster != replica()?.status().cluster_id => {
             Err(other_cluster())
         }
         Request::Demote(demotion) => {
@@ -85,41 +81,7 @@ fn serve<M: RawStateMachine>(
             leader.map(|leader| leader.to_bytes())
         }
         Request::Join(joiner) => joining::add(replica, joiner)?,
-        Request::Chunk { id, index_min, .. } => {
-            let runtime = replica()?.runtime().clone();
-            chunk(&runtime, id, index_min, time).map_err(|text| Failure::Rejected(text.into()))
-        }
     })
-}
-
-/// Returns the next snapshot chunk. To bound the number of concurrent downloads, only members of
-/// the cluster may download snapshots.
-fn chunk<M: RawStateMachine>(
-    runtime: &Arc<Runtime<M>>,
-    id: ReplicaId,
-    index_min: Option<u64>,
-    time: Duration,
-) -> Result<Bytes, &'static str> {
-    if let Some(index_min) = index_min {
-        let status = runtime.status.get();
-        if !status.members.iter().any(|member| member.id == id) {
-            return Err("the requesting replica is not a member");
-        }
-        if status.applied < index_min {
-            return Err(
-                "the replica has not yet applied the index that the requested snapshot must \
-                 include",
-            );
-        }
-        // Request a snapshot at the applied index, because a saved snapshot may be older than the
-        // entry that records the member's data directory in the membership.
-        let started = runtime.begin_download(id, status.applied, time);
-        started.ok_or("no snapshot is available")?;
-    }
-    let chunk = runtime.next_chunk(id, time);
-    Ok(chunk
-        .ok_or("the replica cannot read its snapshot")?
-        .to_bytes())
 }
 
 /// The error is transient, because another peer may belong to the right cluster.
@@ -128,7 +90,7 @@ fn other_cluster() -> Failure {
 }
 
 fn peer_info<M: RawStateMachine>(replica: &Replica<M>) -> Bytes {
-    PeerReply::new(&replica.status(), replica.runtime().version()).to_bytes()
+    PeerReply::new(&replica.status()).to_bytes()
 }
 
 /// Returns the committed membership. The replica's latest membership is not used, because it may

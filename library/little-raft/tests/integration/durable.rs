@@ -140,7 +140,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         .collect();
     for _ in 0..2 {
         let error = start().expect_err("start should fail without an intact snapshot");
-        assert!(matches!(error, StartError::Corrupt(_)), "{error}");
+        assert!(matches!(error, StartError::CorruptState(_)), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
         let named = all

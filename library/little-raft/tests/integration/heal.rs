@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use little_raft::cluster::{MemberChange, Role};
+use little_raft::cluster::{MemberChange, ReplicaId, Role};
 use little_raft::config::RepairOptions;
 use little_raft::error::{ProposeError, ReadError, StartError, StopReason, StorageError};
 use little_raft::status::Event;
@@ -294,75 +294,64 @@ fn copy_of_running_member_is_not_readmitted() {
     );
 }
 
-/// Waits until `count` repairs have finished on running replicas, and then checks that replica `id`
-/// has kept running and can restart from its own data.
-fn assert_repaired_in_place(cluster: &mut TestCluster, id: u64, count: usize) {
-    until("the repairs to finish", || {
-        let events = cluster.told.lock().expect("lock should not be poisoned");
-        let finished = |event: &&String| event.starts_with("repaired corruption without a restart");
-        (events.iter().filter(finished).count() >= count).then_some(())
+/// Makes replica 1 the leader, after a restart that empties its cache of entries.
+fn restart_as_leader(cluster: &mut TestCluster) {
+    cluster.stop(1);
+    cluster.start(1);
+    until("replica 1 leads", || {
+        for replica in cluster.replicas.iter().flatten() {
+            let _only_the_leader_can = outcome(replica.transfer_leadership(Some(ReplicaId(1))));
+        }
+        (cluster.at(1).status().leader == Some(ReplicaId(1))).then_some(())
     });
-    cluster.propose(id, "after the repair");
-    cluster.stop(id);
-    cluster.start(id);
-    assert_eq!(cluster.commands(id)[0], FIRST);
-    assert_eq!(cluster.at(id).status().repair, None);
 }
 
 #[test]
-fn corrupt_log_is_repaired_in_place_while_a_member_is_down() {
-    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
-    let mut cluster = TestCluster::with("heal-rot", 3, often);
-    cluster.stop(2);
-    cluster.propose(3, "the third");
-    // Both remaining members are needed for a quorum, and one of them is the leader.
-    cluster.damage(1);
-    cluster.damage(3);
-    assert_repaired_in_place(&mut cluster, 3, 2);
-    assert!(!cluster.data(1).join(FIRST_SEGMENT).exists());
-
-    // The entries that this member lacks are gone, so it needs a snapshot.
-    cluster.start(2);
-    assert!(cluster.commands(2).contains(&"the third".into()));
-}
-
-#[test]
-fn corrupt_segment_header_of_a_sole_member_is_repaired_in_place() {
-    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
-    let mut cluster = TestCluster::with("heal-header", 1, often);
-    let path = cluster.data(1).join(FIRST_SEGMENT);
-    crate::common::overwrite(&path, 0, b"X");
-    assert_repaired_in_place(&mut cluster, 1, 1);
-}
-
-#[test]
-fn diverged_state_is_discarded_only_for_same_version() {
-    let mut cluster = TestCluster::new("heal-differs");
+fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
+    let mut cluster = TestCluster::new("heal-rot");
     cluster.stop(3);
-    let differs = Corruption::Diverged(7);
-    let mut repairer = cluster.repairer(3);
-    repairer.version = "2".into();
-    let rejected = repair(&repairer, &differs);
+    cluster.propose(1, "the third");
+    cluster.damage(1);
+    let exported = outcome(cluster.at(1).export_entries(1, usize::MAX));
     assert!(
-        matches!(rejected, Err(RepairError::VersionMismatch(_))),
-        "{rejected:?}"
+        matches!(exported, Err(ReadError::Storage(_))),
+        "{exported:?}"
     );
-    repairer.version = String::new();
-    repair(&repairer, &differs).expect("repair should succeed");
+    until("a warning", || {
+        cluster
+            .has_reported("found corruption in old data")
+            .then_some(())
+    });
+    // Every write needs the corrupt replica, which checks its peers at least once per second.
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(2) {
+        cluster.propose(1, "while a member is down");
+        assert_eq!(cluster.at(1).status().repair, None);
+    }
+
     cluster.start(3);
-    cluster.await_healthy(3);
-    let repair = cluster
-        .at(3)
-        .status()
-        .repair
-        .expect("status should show the repair");
-    assert!(
-        repair
-            .old_data
-            .expect("old data should have been moved aside")
-            .join("manifest")
-            .exists()
-    );
+    let repair = until("the repair", || cluster.at(1).status().repair);
+    assert!(repair.cause.contains("is corrupt at byte"), "{repair:?}");
+    cluster.await_healthy(1);
+    assert_eq!(cluster.commands(1), cluster.commands(2));
+}
+
+#[test]
+fn leader_with_an_unreadable_snapshot_is_repaired_after_its_follower() {
+    let mut cluster = TestCluster::new("heal-rotten-snapshot");
+    cluster.stop(3);
+    fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
+    cluster.compact(1);
+    restart_as_leader(&mut cluster);
+    cluster
+        .snapshots(1)
+        .iter()
+        .for_each(|path| flip_a_bit(path));
+    cluster.start(3);
+    let repair = until("the repair", || cluster.at(1).status().repair);
+    assert!(repair.cause.contains("snapshot"), "{repair:?}");
+    (1..=3).for_each(|id| cluster.await_healthy(id));
+    assert_eq!(cluster.commands(1), cluster.commands(2));
 }
 
 /// The only initial member must rejoin the existing cluster after its data is wiped, even though a
@@ -476,89 +465,29 @@ fn repair_leaves_no_state_from_older_snapshot() {
     assert_eq!(cluster.commands(3), cluster.commands(1));
 }
 
-/// Only the corrupt member has the newest entry, so the cluster cannot elect a leader until that
-/// member restarts with its log and its vote intact.
 #[test]
-fn snapshot_repair_keeps_vote_and_needs_no_majority() {
+fn member_with_corrupt_snapshots_keeps_its_data_until_a_majority_returns() {
     let mut cluster = TestCluster::new("heal-state");
     cluster.compact(3);
     cluster.commands(1);
     cluster.stop(1);
     cluster.propose(3, "only 2 and 3 have this");
-    let (commands, members) = (cluster.commands(3), cluster.at(3).status().members_version);
-    cluster.stop(2);
-    cluster.stop(3);
-    cluster
-        .snapshots(3)
-        .iter()
-        .for_each(|path| flip_a_bit(path));
-    cluster.start(1);
-    cluster.start(3);
-    assert_eq!(cluster.commands(3), commands);
-    cluster.await_healthy(3);
-    let status = cluster.at(3).status();
-    assert!(status.repair.is_some());
-    assert_eq!(status.members_version, members);
-}
-
-#[test]
-fn outdated_state_is_rejected_and_corrupt_data_is_kept() {
-    let mut cluster = TestCluster::new("heal-old-state");
-    let state = cluster.dir.0.join("state");
-    fs::write(&state, "the file of a durable machine").expect("write should succeed");
-    cluster.stop(1);
-    // A leader keeps the entries that a follower needs for as long as it is in contact.
-    cluster.propose(3, "only 2 and 3 have this");
-    until("replica 1 is out of contact", || {
-        let followers = cluster.at(3).status().followers;
-        followers
-            .iter()
-            .all(|follower| follower.id.0 != 1)
-            .then_some(())
-    });
-    cluster.compact(3);
+    let commands = cluster.commands(3);
     cluster.stop(2);
     cluster.stop(3);
     let snapshots = cluster.snapshots(3);
     snapshots.iter().for_each(|path| flip_a_bit(path));
     cluster.start(1);
-
-    let mut repairer = cluster.repairer(3);
-    repairer.state.push(state.clone());
-    let rejected = attempt_repair(&repairer, &Corruption::State("a test".into()));
-    assert!(
-        matches!(rejected, Err(RepairError::Waiting(_))),
-        "{rejected:?}"
-    );
-    assert!(state.exists());
     cluster.start(3);
-    cluster.await_waiting(3, "member 1: it has not applied");
+    cluster.await_waiting(3, "member 1: it has no leader");
+    cluster.await_waiting(3, "run `recover` on a healthy member, or restore a backup");
     assert_eq!(cluster.snapshots(3), snapshots);
+    assert!(cluster.data(3).join("manifest").exists());
 
     cluster.start(2);
     cluster.await_healthy(3);
-}
-
-#[test]
-fn corrupt_snapshots_are_repaired_in_place() {
-    let often = |options: &mut RepairOptions| options.scrub_interval = Duration::from_millis(50);
-    let mut cluster = TestCluster::with("heal-rotten-snapshot", 3, often);
-    cluster.compact(3);
-    let members = cluster.at(3).status().members_version;
-    let [older, newest] = &cluster.snapshots(3)[..] else {
-        panic!("expected two snapshots");
-    };
-    flip_a_bit(older);
-    until("the older snapshot is deleted", || {
-        (!older.exists()).then_some(())
-    });
-    cluster.propose(3, "it runs on");
-
-    flip_a_bit(newest);
-    assert_repaired_in_place(&mut cluster, 3, 1);
-    cluster.await_healthy(3);
-    assert_eq!(cluster.commands(3), cluster.commands(1));
-    assert_eq!(cluster.at(3).status().members_version, members);
+    assert!(cluster.at(3).status().repair.is_some());
+    assert_eq!(cluster.commands(3), commands);
 }
 
 /// A member must keep its log if the log has entries that the rest of the cluster has lost. In this
@@ -594,23 +523,8 @@ fn log_with_entries_lost_by_cluster_is_kept_without_state() {
         .snapshots(3)
         .iter()
         .for_each(|path| flip_a_bit(path));
-    // If the first attempt times out, the repair fails only after `start` has returned.
-    match cluster.try_to_start(3) {
-        Err(error) => assert!(matches!(error, StartError::Corrupt(_)), "{error}"),
-        Ok(replica) => {
-            let reason = until("the stop", || replica.status().stopped);
-            assert!(
-                matches!(
-                    reason,
-                    StopReason::StartFailed {
-                        is_corrupt: true,
-                        ..
-                    }
-                ),
-                "{reason}"
-            );
-        }
-    }
+    cluster.start(3);
+    cluster.await_waiting(3, "has newer entries than the leader");
     assert!(cluster.data(3).join("manifest").exists());
 }
 
@@ -691,7 +605,6 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 #[cfg(unix)]
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
-    use little_raft::cluster::ReplicaId;
     use little_raft::storage::{Identity, Storage, Write};
     use little_raft_node::WalStorage;
 
@@ -788,26 +701,15 @@ fn replica_that_waits_at_startup_rejects_requests_and_can_be_stopped() {
 }
 
 #[test]
-fn two_members_without_state_wait_for_the_third() {
+fn two_corrupt_members_keep_their_data() {
     let mut cluster = TestCluster::new("heal-mutual");
     lose_states(&mut cluster, &[2, 3]);
+    (1..=3).for_each(|id| cluster.start(id));
     for id in [2, 3] {
-        cluster.start(id);
-        cluster.await_waiting(id, "member 1");
+        cluster.await_waiting(id, "member 1: it has no leader");
+        assert!(cluster.data(id).join("manifest").exists());
+        assert!(!cluster.data(id).join("corrupt").exists());
     }
-    cluster.start(1);
-    (1..=3).for_each(|id| cluster.await_healthy(id));
-}
-
-#[test]
-fn member_with_corrupt_log_waits_for_member_without_state() {
-    let mut cluster = TestCluster::new("heal-chain");
-    lose_states(&mut cluster, &[3]);
-    cluster.damage(2);
-    for id in [2, 3, 1] {
-        cluster.start(id);
-    }
-    (1..=3).for_each(|id| cluster.await_healthy(id));
 }
 
 #[test]
@@ -868,7 +770,7 @@ fn waiting_member_stops_if_it_was_removed() {
     lose_states(&mut cluster, &[3]);
     [1, 2].into_iter().for_each(|id| cluster.start(id));
     remove(cluster.at(1), 3);
-    // Neither member may still list the third one, or it could provide a snapshot.
+    // Neither member may still list the third one.
     cluster.commands(2);
     [1, 2].into_iter().for_each(|id| cluster.stop(id));
     cluster.start(3);

@@ -263,7 +263,7 @@ impl Three {
         repair.expect("status should show the repair").cause
     }
 
-    /// Compacts the log of the third replica, so that it cannot rebuild its state.
+    /// Compacts the log of the third replica.
     fn compact(&self) {
         until("the log is compacted", || {
             Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
@@ -278,7 +278,6 @@ impl Three {
     /// Starts a repair that cannot complete during the test, because the other replicas are
     /// stopped.
     fn begin_blocked_repair(&self) {
-        self.compact();
         stop(self.replicas[..2].to_vec());
         self.third()
             .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
@@ -286,7 +285,7 @@ impl Three {
             .expect("replica should not stop");
     }
 
-    /// Truncates the active segment, which cannot be repaired without a restart.
+    /// Truncates the active segment.
     fn corrupt_log(&self) {
         let (path, at) = self.first_command();
         let file = fs::File::options().write(true).open(path).expect("opens");
@@ -308,10 +307,6 @@ impl Drop for Three {
     fn drop(&mut self) {
         stop(self.replicas.drain(..));
     }
-}
-
-fn scrub_often(builder: Builder<Tally>) -> Builder<Tally> {
-    builder.repair(|repair| repair.scrub_interval = Duration::from_millis(50))
 }
 
 #[test]
@@ -336,25 +331,15 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
 #[test]
 fn corrupt_log_is_repaired_behind_the_same_handle() {
     let three = Three::new("supervisor-log");
+    let stale_file = three.dir.0.join("3/state/stale");
+    fs::write(&stale_file, "").expect("writes");
     three.corrupt_log();
     let cause = three.await_repair();
+    assert!(!stale_file.exists(), "the state should be moved aside too");
     assert!(
         cause.contains("is corrupt at byte") && !cause.contains("backup"),
         "{cause}"
     );
-}
-
-#[test]
-fn corrupt_applied_entry_is_dropped_without_reopening_the_state() {
-    let mut three = Three::with("supervisor-in-place", |_, builder| scrub_often(builder));
-    let (segment, at) = three.first_command();
-    crate::common::overwrite(&segment, at, b"X");
-    until("the deletion", || (!segment.exists()).then_some(()));
-    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 1);
-    stop(three.replicas.pop());
-    three.replicas.push(three.start(3).expect("starts"));
-    three.await_intact();
-    assert_eq!(three.third().status().repair, None);
 }
 
 /// A custom transport that counts its starts and drops.
@@ -409,16 +394,6 @@ fn repair_reuses_custom_transport() {
     });
     assert_eq!(outcome(three.third().stop()), Ok(()));
     assert_eq!(counts(), [3, 2]);
-}
-
-#[test]
-fn diverged_state_is_replaced_and_kept() {
-    let three = Three::with("supervisor-diverged", |_, builder| {
-        builder.options(|options| options.digest_interval = Duration::from_millis(20))
-    });
-    three.inject(Fault::Diverge);
-    assert!(three.await_repair().contains("diverged from the majority"));
-    assert!(three.dir.0.join("3/diverged-data/state/tally").exists());
 }
 
 #[test]
@@ -588,16 +563,20 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
 }
 
 #[test]
-fn diverged_state_never_runs_again() {
-    let mut three = Three::with("supervisor-diverged-source", |id, builder| {
-        let builder =
-            builder.options(|options| options.digest_interval = Duration::from_millis(20));
-        builder.repair(|repair| repair.repairs_per_day = if id == 3 { 0 } else { 3 })
+fn diverged_replica_stops_until_it_is_wiped() {
+    let mut three = Three::with("supervisor-diverged", |_, builder| {
+        builder.options(|options| options.digest_interval = Duration::from_millis(20))
     });
     three.inject(Fault::Diverge);
     let reason = until("the stop", || three.third().status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
-    stop(three.replicas.drain(..));
+    assert!(
+        reason.to_string().contains("to wipe this replica"),
+        "{reason}"
+    );
+    assert_eq!(three.third().status().repair, None);
+    stop(three.replicas.pop());
+    assert!(three.dir.0.join("3/state/tally").exists());
 
     // The replica must not detect the divergence again by replaying its log.
     three.probe.has_no_digest.store(true, Ordering::SeqCst);
@@ -607,26 +586,13 @@ fn diverged_state_never_runs_again() {
         "{started:?}"
     );
 
-    // Once a repair is allowed, the replica waits for its peers instead of running.
-    three.adjust = Box::new(|_, builder| builder);
-    let third = three.start(3).expect("starts");
-    assert!(
-        third
-            .status()
-            .repair
-            .is_some_and(|repair| repair.waiting.is_some())
-    );
-    three.replicas = vec![
-        three.start(1).expect("starts"),
-        three.start(2).expect("starts"),
-        third,
-    ];
-    until("the repair", || three.third().status().repair?.finished_at);
-    assert!(three.dir.0.join("3/diverged-data/state").exists());
+    fs::remove_dir_all(three.dir.0.join("3")).expect("deletes");
+    three.replicas.push(three.start(3).expect("starts"));
+    three.await_repair();
 }
 
 #[test]
-fn state_that_is_lost_before_readmission_is_fetched() {
+fn state_that_is_lost_before_readmission_is_repaired() {
     let mut three = Three::new("supervisor-lost-twice");
     // After a clean stop, the state is durable.
     stop(three.replicas.drain(..));
@@ -665,23 +631,7 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
 }
 
 #[test]
-fn corrupt_state_is_rebuilt_from_a_complete_log_without_peers() {
-    let mut three = Three::new("local-state");
-    three.propose("the last command");
-    three.await_intact();
-    stop(three.replicas.clone());
-    *three.probe.open_error.lock().unwrap() =
-        Some(io::Error::new(ErrorKind::InvalidData, "bad page"));
-    three.replicas = vec![three.start(3).unwrap()];
-    until("the log is replayed", || {
-        outcome(three.replicas[0].read_stale(|it| it.count))
-            .ok()
-            .filter(|it| it.value > 0)
-    });
-}
-
-#[test]
-fn leader_with_an_unreadable_state_lets_another_member_send_it() {
+fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
     let mut three = Three::new("other-source");
     three.compact();
     until("the third replica leads", || {
@@ -694,6 +644,7 @@ fn leader_with_an_unreadable_state_lets_another_member_send_it() {
     stop([three.replicas[0].clone()]);
     fs::remove_dir_all(three.dir.0.join("1")).unwrap();
     three.replicas[0] = three.start(1).unwrap();
-    three.await_intact();
-    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 1);
+    // A repair before the wiped member has caught up could never complete.
+    assert_eq!(three.await_repair(), "bad checksum; page 7");
+    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
 }

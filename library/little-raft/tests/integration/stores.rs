@@ -357,7 +357,7 @@ fn wiped_importer_without_a_member_file_rejoins() {
 }
 
 #[test]
-fn importer_is_repaired_after_its_state_has_diverged() {
+fn diverged_importer_rejoins_after_it_is_wiped() {
     let hosts = Hosts::new();
     stop(hosts.imported());
     let mut store = Store::open(&hosts.0.0.join("1/state"), Mode::PerCommand).unwrap();
@@ -368,8 +368,15 @@ fn importer_is_repaired_after_its_state_has_diverged() {
         let options = |it: &mut Options| it.digest_interval = Duration::from_millis(100);
         start(hosts.builder(id).options(options), Mode::PerCommand).unwrap()
     });
-    until("the repair", || {
+    let reason = until("the stop", || {
         outcome(second.propose(0)).ok()?;
+        first.status().stopped
+    });
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    stop([first]);
+    fs::remove_dir_all(hosts.0.0.join("1")).unwrap();
+    let first = start(hosts.builder(1), Mode::PerCommand).unwrap();
+    until("the repair", || {
         let total = outcome(first.read(|store| store.current.total));
         (total == Ok(100)).then_some(())
     });
@@ -457,7 +464,8 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     let first = start(hosts.builder(1).import(), mode).unwrap();
     let second = start(hosts.builder(2).state_dir(&state_dir), mode).unwrap();
     until("the promotion", || second.status().is_voter.then_some(()));
-    outcome(first.change_members(MemberChange::new().set_priority(1, 1))).unwrap();
+    // A repair needs a majority of the other members.
+    outcome(first.change_members(MemberChange::new().demote(2))).unwrap();
     assert_eq!(total(&second), 100);
     let view = outcome(second.read(Store::view)).unwrap().unwrap();
 

@@ -26,9 +26,6 @@ pub enum RepairError {
     /// The other members have lost entries that this member has.
     #[error("it may have the only complete copy of the data")]
     LastCopy,
-    /// Too few other members run the same version, or the cluster has only two members.
-    #[error("the other members with version {0:?} are not a majority, so its state may be correct")]
-    VersionMismatch(String),
     /// The cluster does not recognize this data directory, or the transport cannot send requests.
     #[error("its request was rejected: {0}")]
     Rejected(String),

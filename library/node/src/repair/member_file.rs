@@ -74,11 +74,6 @@ impl MemberFile {
         members.filter(|member| member.id != self.identity.replica)
     }
 
-    /// Returns the other members, excluding witnesses.
-    pub(super) fn full_others(&self) -> impl Iterator<Item = &Member> {
-        self.others().filter(|member| !member.witness)
-    }
-
     /// Returns whether a repair is in progress.
     pub fn is_repairing(&self) -> bool {
         self.repairs

@@ -1,33 +1,25 @@
-//! Self-healing: a member that has lost data restores it from the other members.
+//! Self-healing: a member that has lost data rejoins its cluster empty.
 //!
-//! - A member first uses **its own data**. It drops corrupt entries that its state already contains
-//!   (`local.rs`), and rebuilds a corrupt state from a complete log.
-//! - An **empty** member requests re-admission from the leader
-//!   (`core/src/eligibility/readmission.rs`). The member file next to its data directory shows that
-//!   it is not a new member, so it never bootstraps a cluster without the others
-//!   (`member_file.rs`).
-//! - A member with **a corrupt log** requests its own demotion to learner. Once that
-//!   is committed, it moves the data aside and starts empty (`quarantine.rs`).
-//! - A member with **a corrupt state or snapshot** keeps its log and its vote. It fetches a
-//!   snapshot from any other member, which does not require a majority (`fetch.rs`).
-//! - A member whose state has **diverged**, according to the digests that all replicas report, is
-//!   repaired like one with a corrupt log, provided that a majority runs its version.
+//! There is one repair for a corrupt log, snapshot or state:
 //!
-//! The [`Node`](crate::Node) runs these repairs, both at startup and when a running replica
-//! detects corruption. It first moves a corrupt state aside. If the next start then finds no state
-//! that the log can continue from, it fetches one.
+//! 1. The engine stops, and the member requests its own demotion to learner from any member that
+//!    it can find (`search.rs`). Without a majority of the others, it keeps its data and retries.
+//! 2. Once the demotion is committed, the member moves its state and its log aside
+//!    (`quarantine.rs`).
+//! 3. It starts empty, like a member whose disk was wiped, and the leader re-admits it
+//!    (`core/src/eligibility/readmission.rs`). The member file shows that it is not a new member,
+//!    so it never bootstraps a cluster without the others (`member_file.rs`).
+//! 4. When it has regained its role, it deletes the old data (`writer.rs`). Only a disk without
+//!    room for two copies deletes it earlier.
 //!
-//! An attempt (`attempt.rs`) tries each member that it can find (`search.rs`),
-//! and never sleeps: if no member can help, the data stays in place and the driver retries. The
-//! repair is complete when the member has regained its role, and the old data is then deleted
-//! (`writer.rs`). Only a disk without room for two copies deletes it earlier.
+//! The [`Node`](crate::Node) takes these steps, both at startup and when a running replica finds
+//! corruption. If only old data is unreadable, the replica keeps serving until the others form a
+//! majority (`peers.rs`).
 //!
-//! A running node scans for corruption once a week. What it finds is repaired in place by the
-//! engine (`engine/src/scrubber.rs`), without a restart.
+//! The only local remedy is to drop a corrupt log prefix that the state covers (`local.rs`). A
+//! diverged state is never repaired, because that would hide a bug in `apply`.
 
-mod attempt;
 mod error;
-mod fetch;
 mod local;
 mod member_file;
 mod options;
@@ -44,13 +36,11 @@ use little_raft_core::ReplicaId;
 use little_raft_engine::error::StartError;
 use little_raft_wal::{Disk, RealDisk};
 
-pub(crate) use self::attempt::{PendingRepair, Work};
 pub use self::error::RepairError;
 pub use self::member_file::MemberFile;
 pub use self::options::RepairOptions;
-pub use self::peers::Peers;
+pub use self::peers::{Peers, others_form_majority};
 pub use self::writer::MemberFileWriter;
-use crate::corruption::Corruption;
 
 /// The subdirectory of the log directory that holds the old data until a repair completes.
 const CORRUPT_DATA: &str = "corrupt";
@@ -70,15 +60,12 @@ pub struct Repairer {
     pub replica: Option<ReplicaId>,
     /// The directory of the log, which is `dir` or a subdirectory of it.
     pub log_dir: PathBuf,
-    /// The files and directories of a durable state machine, which are moved aside if the state is
-    /// corrupt.
+    /// The files and directories of a durable state machine, which a repair moves aside.
     pub state: Vec<PathBuf>,
     /// The configured addresses of other members.
     pub addresses: Vec<String>,
     /// The limits.
     pub options: RepairOptions,
-    /// The version that a majority must run before a diverged state is discarded.
-    pub version: String,
     /// Whether the member waits for all initial members even without the outer member file.
     pub waits_for_all: bool,
 }
@@ -101,7 +88,6 @@ impl Repairer {
             state: Vec::new(),
             addresses: Vec::new(),
             options: RepairOptions::default(),
-            version: String::new(),
             waits_for_all: false,
         }
     }

@@ -1,11 +1,10 @@
-//! The requests that a stopped member sends to its peers.
+//! The requests that a corrupt member sends to its peers.
 
-use std::io::{self, Read};
-
-use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
+use little_raft_core::{Member, Membership};
 
 use super::RepairError;
 use crate::peer::{Demotion, PeerReply};
+use crate::status::Status;
 
 /// Access to the other members. Each method makes one attempt, and fails with
 /// [`RepairError::Waiting`] if a retry may succeed.
@@ -20,20 +19,18 @@ pub trait Peers {
 
     /// Requests a demotion through the peer, and succeeds once it is committed.
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), RepairError>;
-
-    /// Starts downloading a snapshot that covers at least `index_min`, on behalf of `own`.
-    fn download(&self, peer: &Member, own: &Identity, index_min: u64) -> io::Result<Snapshot>;
 }
 
-/// The metadata and the contents of a peer's snapshot.
-type Snapshot = (SnapshotMeta, Box<dyn Read>);
-
-/// Checks that a peer can provide a state that includes the entry at `index`.
-pub(super) fn check_source(peer_info: &PeerReply, index: u64) -> Result<(), RepairError> {
-    if peer_info.applied < index {
-        return Err(RepairError::Waiting(format!(
-            "it has not applied entry {index}"
-        )));
-    }
-    Ok(())
+/// Returns whether the cluster can commit without the replica that has this status: a quorum of the
+/// other members has a leader and is caught up, and one of them is eligible to lead.
+pub fn others_form_majority(own: &Status, peers: &dyn Peers) -> bool {
+    let is_ready = |peer: &&Member| {
+        let reply = peers.peer_info(peer);
+        reply.is_ok_and(|reply| reply.has_leader && reply.instance == own.instance)
+            && (peer.witness || peers.members(peer).is_some())
+    };
+    let others = own.members.iter().filter(|peer| peer.id != own.id);
+    let ready = Vec::from_iter(others.filter(is_ready).map(|peer| peer.id));
+    let members = own.membership();
+    members.has_quorum(|id| ready.contains(&id)) && ready.iter().any(|id| members.may_lead(*id))
 }

@@ -1,20 +1,17 @@
 //! Moves the corrupt data of a stopped member aside, once the cluster can replace it.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use little_raft_core::{Identity, Member};
-use little_raft_engine::error::StorageError;
+use little_raft_core::Identity;
 use little_raft_wal::CorruptDirectory;
 
-use super::peers::check_source;
-use super::{CORRUPT_DATA, Corruption, DIVERGED, MemberFile, Peers, RepairError, Repairer};
+use super::{CORRUPT_DATA, MemberFile, Peers, RepairError, Repairer};
+use crate::corruption::Corruption;
 use crate::peer::Demotion;
 use crate::storage::open_failed;
 
-/// The subdirectory for a diverged state, which is kept until another one replaces it.
-const DIVERGED_DATA: &str = "diverged-data";
 /// The free space that the log needs in addition to a second copy of the data.
 const SPARE_BYTES: u64 = 64 << 20;
 /// The upper limit of the backoff between two repairs.
@@ -29,11 +26,9 @@ impl Repairer {
         Ok(CorruptDirectory::read(&*self.disk, &self.log_dir).map_err(open_failed)?)
     }
 
-    /// Makes one attempt to move the corrupt data aside, so that the next start replaces it. `old`
-    /// comes from [`inspect`](Self::inspect), and `now` is the time since the Unix epoch.
-    ///
-    /// A corrupt state requires a complete log, or one other member that has the state. Any other
-    /// corruption requires that the cluster commits this member's demotion to learner.
+    /// Makes one attempt to have this member demoted to learner, and then moves its state and its
+    /// log aside, so that it starts empty. `old` comes from [`inspect`](Self::inspect), and `now`
+    /// is the time since the Unix epoch.
     ///
     /// # Errors
     /// Returns [`RepairError::Waiting`] if the cluster cannot replace the data yet.
@@ -51,64 +46,26 @@ impl Repairer {
             return is_reset.then_some(()).ok_or(RepairError::LastCopy);
         }
         let mut file = self.member_file_for(old.identity.as_ref())?;
-        if let (Corruption::Diverged(index), None) = (corruption, self.read_marker(DIVERGED)) {
-            self.write_marker(DIVERGED, *index)
-                .map_err(StorageError::from)?;
-        }
         if old.hard_state.diverged_at.is_some() || old.hard_state.is_rolled_back {
             return Err(RepairError::LastCopy);
         }
         self.check_rate(&file, now)?;
-        let state = self.state.iter().cloned();
-        let log = old.names.iter().map(|name| self.log_dir.join(name));
-        let mut name = format!("{CORRUPT_DATA}/{}", now.as_millis());
-        let paths: Vec<PathBuf> = match corruption {
-            Corruption::State(_) if old.is_complete => state.collect(),
-            Corruption::State(_) => {
-                self.find_state(&file, old.base.index, peers)?;
-                state.collect()
-            }
-            Corruption::Log(_) | Corruption::WrongCluster => {
-                self.demote(&file, old, peers)?;
-                log.collect()
-            }
-            Corruption::Diverged(_) => {
-                self.check_version(&file, peers).or_else(|error| {
-                    let current = self.with_current_members(&file, peers);
-                    current
-                        .and_then(|it| self.check_version(&it, peers).ok())
-                        .ok_or(error)
-                })?;
-                self.demote(&file, old, peers)?;
-                name = DIVERGED_DATA.into();
-                // Move the state first, so that a crash cannot leave it next to an empty log.
-                state
-                    .chain(log)
-                    .chain([self.log_dir.join(DIVERGED)])
-                    .collect()
-            }
-        };
+        self.demote(&file, old, peers)?;
+
+        let name = format!("{CORRUPT_DATA}/{}", now.as_millis());
         let (cause, to) = (corruption.to_string(), self.log_dir.join(&name));
         self.disk.remove_dir(&to).map_err(not_moved(&to))?;
         self.disk.create_dir(&to).map_err(not_moved(&to))?;
         // The repair counts toward the daily limit only after the move, because a crash during the
         // move makes the next start repeat it.
         self.record_repair(&mut file, &cause, now, None);
-        for path in &paths {
-            self.move_into(path, &to).map_err(not_moved(path))?;
+        // Move the state first, so that a crash cannot leave it next to an empty log.
+        let log = old.names.iter().map(|name| self.log_dir.join(name));
+        for path in self.state.iter().cloned().chain(log) {
+            self.move_into(&path, &to).map_err(not_moved(&path))?;
         }
         self.record_repair(&mut file, &cause, now, Some(name));
-        self.make_room(&file, &to, peers)
-    }
-
-    /// Checks that another member has applied the entry at `index`.
-    fn find_state(
-        &self,
-        file: &MemberFile,
-        index: u64,
-        peers: &dyn Peers,
-    ) -> Result<(), RepairError> {
-        self.try_each(file, peers, |_, peer_info| check_source(&peer_info, index))
+        self.make_room(&to)
     }
 
     fn demote(
@@ -133,10 +90,7 @@ impl Repairer {
 
     /// Returns the member file, unless it describes another member, or the cluster from before a
     /// recovery or a restore.
-    pub(super) fn member_file_for(
-        &self,
-        stored: Option<&Identity>,
-    ) -> Result<MemberFile, RepairError> {
+    fn member_file_for(&self, stored: Option<&Identity>) -> Result<MemberFile, RepairError> {
         let is_current =
             |file: &MemberFile| stored.is_none_or(|it| it.cluster == file.identity.cluster);
         self.member_file()?
@@ -145,7 +99,7 @@ impl Repairer {
             .ok_or(RepairError::Alone)
     }
 
-    pub(super) fn record_repair(
+    fn record_repair(
         &self,
         file: &mut MemberFile,
         cause: &str,
@@ -177,30 +131,6 @@ impl Repairer {
         Ok(())
     }
 
-    /// Checks that the peers that run this member's version form a majority.
-    fn check_version(&self, file: &MemberFile, peers: &dyn Peers) -> Result<(), RepairError> {
-        let (mut same, mut unreachable) = (Vec::new(), Vec::new());
-        for peer in file.others() {
-            match file.peer_info(peers, peer) {
-                Ok(peer_info) => {
-                    same.extend((peer_info.version == self.version).then_some(peer.id))
-                }
-                Err(RepairError::Waiting(_)) => unreachable.push(peer.id),
-                Err(error) => return Err(error),
-            }
-        }
-        if file.members.has_quorum(|id| same.contains(&id)) {
-            Ok(())
-        } else if file
-            .members
-            .has_quorum(|id| same.contains(&id) || unreachable.contains(&id))
-        {
-            Err(RepairError::Waiting("no majority is reachable".into()))
-        } else {
-            Err(RepairError::VersionMismatch(self.version.clone()))
-        }
-    }
-
     /// Durably moves a file or directory into `dir`, if it exists.
     fn move_into(&self, path: &Path, dir: &Path) -> io::Result<()> {
         let to = dir.join(path.file_name().unwrap_or_default());
@@ -224,33 +154,20 @@ impl Repairer {
             .map_or(Ok(()), |from| self.disk.sync_dir(from))
     }
 
-    /// Deletes the old data early if the disk has no room for a second copy, provided that two
-    /// other full replicas are caught up. In a cluster with a witness, one is enough.
-    pub(super) fn make_room(
-        &self,
-        file: &MemberFile,
-        old_data: &Path,
-        peers: &dyn Peers,
-    ) -> Result<(), RepairError> {
-        let (free, old) = (self.disk.free_bytes(&self.log_dir), self.bytes_in(old_data));
-        let is_too_small = old > 0 && free.is_some_and(|free| free < old + SPARE_BYTES);
-        let current = is_too_small.then(|| self.with_current_members(file, peers));
-        let Some(file) = current.flatten() else {
+    /// Deletes the old data early if the disk has no room for a second copy. The members that have
+    /// committed the demotion have all committed entries.
+    fn make_room(&self, old_data: &Path) -> Result<(), RepairError> {
+        let needed = self.bytes_in(old_data) + SPARE_BYTES;
+        if self
+            .disk
+            .free_bytes(&self.log_dir)
+            .is_none_or(|free| free >= needed)
+        {
             return Ok(());
-        };
-        let has_witness = file.others().any(|peer| peer.witness);
-        let needed = if has_witness { 1 } else { 2 };
-        let has_copy = |peer: &&Member| {
-            file.peer_info(peers, peer).is_ok() && file.committed_members(peers, peer).is_some()
-        };
-        if file.full_others().filter(has_copy).count() >= needed {
-            let (id, path) = (file.identity.replica, old_data.display());
-            tracing::warn!(%id, "deleting {path}, because the disk has no room for two copies");
-            self.disk
-                .remove_dir(old_data)
-                .map_err(not_moved(old_data))?;
         }
-        Ok(())
+        let path = old_data.display();
+        tracing::warn!("deleting {path}, because the disk has no room for two copies");
+        self.disk.remove_dir(old_data).map_err(not_moved(old_data))
     }
 
     /// Returns the size of a file, or the total size of the files in a directory.

@@ -12,6 +12,8 @@ use crate::peer::PeerReply;
 const UNKNOWN: ReplicaId = ReplicaId(0);
 /// The maximum number of peers that one search queries.
 const PEERS_MAX: usize = 256;
+const REMEDY: &str = "if the other members can never form a majority again, run `recover` on a \
+    healthy member, or restore a backup";
 
 impl Repairer {
     /// Calls `attempt` for each full member that responds, until it succeeds or fails permanently.
@@ -49,23 +51,8 @@ impl Repairer {
         if reasons.is_empty() {
             return Err(RepairError::Alone);
         }
-        Err(RepairError::Waiting(reasons.join("; ")))
-    }
-
-    /// Returns the member file with the committed membership, if any peer can provide that.
-    pub(super) fn with_current_members(
-        &self,
-        file: &MemberFile,
-        peers: &dyn Peers,
-    ) -> Option<MemberFile> {
-        let members = self
-            .search(file, peers)
-            .filter(|(_, reply)| reply.as_ref().is_ok_and(|it| it.has_leader))
-            .find_map(|(peer, _)| file.committed_members(peers, &peer))?;
-        Some(MemberFile {
-            members,
-            ..file.clone()
-        })
+        let reasons = reasons.join("; ");
+        Err(RepairError::Waiting(format!("{reasons}; {REMEDY}")))
     }
 
     /// Queries the peers one by one, and yields the outcome for each full member.
@@ -100,11 +87,7 @@ impl Repairer {
 
 impl MemberFile {
     /// Returns the description of a peer, provided that it belongs to this member's cluster.
-    pub(crate) fn peer_info(
-        &self,
-        peers: &dyn Peers,
-        peer: &Member,
-    ) -> Result<PeerReply, RepairError> {
+    fn peer_info(&self, peers: &dyn Peers, peer: &Member) -> Result<PeerReply, RepairError> {
         let peer_info = peers.peer_info(peer)?;
         let instances = peer_info.instance.zip(self.members.instance);
         if peer_info.cluster != self.identity.cluster
@@ -116,7 +99,7 @@ impl MemberFile {
     }
 
     /// Returns the committed membership, if the peer is caught up with this member's cluster.
-    pub(super) fn committed_members(&self, peers: &dyn Peers, peer: &Member) -> Option<Membership> {
+    fn committed_members(&self, peers: &dyn Peers, peer: &Member) -> Option<Membership> {
         let own = self.members.instance;
         peers
             .members(peer)

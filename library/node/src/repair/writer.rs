@@ -8,7 +8,7 @@ use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
-use super::{CORRUPT_DATA, DUPLICATE, Repairer};
+use super::{CORRUPT_DATA, DIVERGED, DUPLICATE, Repairer};
 use crate::status::SharedStatus;
 
 /// The writer of a running member's member file.
@@ -77,16 +77,16 @@ impl MemberFileWriter {
     }
 
     /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
-    /// and a duplicate cluster must not start again.
+    /// and neither a diverged state nor a duplicate cluster may start again.
     fn stopped(&self, reason: &StopReason) {
-        match reason {
-            StopReason::Removed => self.repairer.remove_outer_copy(),
-            StopReason::ClusterConflict { peer } => {
-                if let Err(error) = self.repairer.write_marker(DUPLICATE, peer.0) {
-                    tracing::warn!(%error, "cannot record that this cluster is a duplicate");
-                }
-            }
-            _ => {}
+        let written = match reason {
+            StopReason::Removed => return self.repairer.remove_outer_copy(),
+            StopReason::Diverged { index } => self.repairer.write_marker(DIVERGED, *index),
+            StopReason::ClusterConflict { peer } => self.repairer.write_marker(DUPLICATE, peer.0),
+            _ => return,
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, "cannot record that this member must not start again");
         }
     }
 

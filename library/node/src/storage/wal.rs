@@ -176,8 +176,7 @@ impl Storage for WalStorage {
             _ => {}
         }
         open.maintenance.run_with_checkpoint();
-        // An empty append reports an earlier maintenance failure, and lets an idle log leave a
-        // corrupt segment.
+        // An empty append reports an earlier maintenance failure.
         open.wal.append(&[]).map_err(|error| open.failure(error))?;
         Ok(())
     }
@@ -244,14 +243,6 @@ impl LogReader for WalReader {
     fn free_bytes(&self) -> Option<u64> {
         self.0.free_bytes()
     }
-
-    fn verify(
-        &self,
-        pause: &mut dyn FnMut(usize) -> bool,
-    ) -> Result<Option<(String, u64)>, StorageError> {
-        let found = self.0.verify(pause).map_err(StorageError::fatal)?;
-        Ok(found.map(|segment| (segment.corruption.to_string(), segment.last_index)))
-    }
 }
 
 struct WalSnapshots {
@@ -288,12 +279,6 @@ impl SnapshotFiles for WalSnapshots {
             }
             (opened, _) => Ok(Box::new(opened.map_err(snapshot_failed)?)),
         }
-    }
-
-    fn positions(&self) -> Vec<LogId> {
-        // An error from listing the directory can be ignored here, because the next attempt to save
-        // a snapshot will fail and report the error.
-        self.store.list().unwrap_or_default()
     }
 
     fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {

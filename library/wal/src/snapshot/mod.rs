@@ -96,8 +96,6 @@ pub struct SnapshotStore {
     /// The id of the data directory. Each snapshot records it.
     directory_id: u64,
     temporaries: Arc<AtomicU64>,
-    /// The index of the last snapshot that was found to be corrupt after startup, or zero.
-    corrupt: Arc<AtomicU64>,
 }
 
 /// The snapshot to start from.
@@ -145,7 +143,6 @@ impl SnapshotStore {
             dir: dir.to_path_buf(),
             directory_id,
             temporaries: Arc::default(),
-            corrupt: Arc::default(),
         }
     }
 
@@ -213,19 +210,11 @@ impl SnapshotStore {
         if !self.list()?.contains(&position) {
             return Err(SnapshotError::Missing { dir, log_base });
         }
-        match self.read(position)? {
-            Ok(reader) => Ok(SnapshotReader {
-                corrupt: self.corrupt.clone(),
-                ..reader
-            }),
-            Err(corruption) => {
-                self.corrupt.store(position.index, Ordering::Relaxed);
-                Err(SnapshotError::Unusable {
-                    corruption,
-                    log_base,
-                })
-            }
-        }
+        let unusable = |corruption| SnapshotError::Unusable {
+            corruption,
+            log_base,
+        };
+        self.read(position)?.map_err(unusable)
     }
 
     fn read(&self, position: LogId) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
@@ -311,17 +300,6 @@ impl SnapshotStore {
         }
         let synced = self.disk.sync_dir(&self.dir);
         synced.map_err(|error| SnapshotError::io(&self.dir, error))
-    }
-
-    /// Removes the snapshot that is known to be corrupt if the one at `finished` supersedes it, so
-    /// that an older intact snapshot is kept instead.
-    fn remove_corrupt(&self, finished: LogId) -> Result<(), SnapshotError> {
-        let corrupt = self.corrupt.swap(0, Ordering::Relaxed);
-        if corrupt == 0 || corrupt >= finished.index {
-            return Ok(());
-        }
-        let found = self.list()?.into_iter().find(|at| at.index == corrupt);
-        found.map_or(Ok(()), |position| self.remove(position))
     }
 
     fn remove_old(&self) -> Result<(), SnapshotError> {
@@ -468,7 +446,6 @@ impl SnapshotWriter {
         self.unfinished.path = None;
         let synced = store.disk.sync_dir(&store.dir);
         synced.map_err(|error| SnapshotError::io(&store.dir, error))?;
-        store.remove_corrupt(self.base.position)?;
         store.remove_old()?;
         Ok(self.base)
     }

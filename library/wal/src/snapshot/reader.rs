@@ -3,7 +3,6 @@
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
 use little_raft_core::{Codec, SnapshotMeta};
@@ -28,8 +27,6 @@ pub struct SnapshotReader {
     /// The checksum of the content up to `summed_to`.
     pub(super) running_checksum: u32,
     pub(super) summed_to: u64,
-    /// Receives the snapshot's index if the content is corrupt.
-    pub(super) corrupt: Arc<AtomicU64>,
 }
 
 impl SnapshotReader {
@@ -107,7 +104,6 @@ impl SnapshotReader {
             offset: 0,
             running_checksum: 0,
             summed_to: 0,
-            corrupt: Arc::default(),
         }))
     }
 
@@ -183,8 +179,6 @@ impl Read for SnapshotReader {
         self.offset += count as u64;
         let is_wrong = self.summed_to == self.length && self.running_checksum != self.checksum;
         if is_wrong || count < wanted {
-            let index = self.base.position.index;
-            self.corrupt.store(index, Ordering::Relaxed);
             let what = format!("snapshot {} is corrupt", self.path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }

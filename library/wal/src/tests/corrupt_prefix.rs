@@ -1,14 +1,37 @@
 //! Tests of corrupt entries that are dropped while the log is closed.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use little_raft_core::{Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
-use super::verify::{flip, log_of, segment};
-use crate::{OpenError, drop_corrupt_prefix};
+use crate::segment::segment_path;
+use crate::{OpenError, Wal, drop_corrupt_prefix};
+
+/// Returns a log with `count` appends of three entries each.
+fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
+    let disk = Arc::new(TestDisk::default());
+    let (mut wal, _) = open(&disk).expect("opens");
+    let writes: Vec<_> = (0..count).map(|at| write(3 * at + 1, 3, 1)).collect();
+    for write in &writes {
+        wal.append(&[write]).expect("appends");
+        wal.maintenance().expect("maintains");
+    }
+    wal.checkpoint().expect("checkpoints");
+    (disk, wal, writes)
+}
+
+fn segment(number: u64) -> PathBuf {
+    segment_path(Path::new(DIR), number)
+}
+
+fn flip(disk: &TestDisk, path: &Path, offset: usize) {
+    let mut bytes = disk.bytes(path);
+    bytes[offset] ^= 1;
+    disk.set_bytes(path, bytes);
+}
 
 const APPLIED: u64 = 35;
 

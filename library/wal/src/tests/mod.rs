@@ -9,4 +9,3 @@ mod harness;
 mod snapshots;
 mod survivor;
 mod truncation;
-mod verify;

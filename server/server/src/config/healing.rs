@@ -29,8 +29,8 @@ pub struct RepairArgs {
     /// reached, the server stops.
     #[arg(long, default_value_t = 3)]
     pub repairs_per_day: u32,
-    /// Interval between background scans of all stored data, which detect corruption early; 0
-    /// disables them.
+    /// Interval between background scans of the store, which detect corruption early; 0 disables
+    /// them.
     #[arg(long, default_value = "168h", value_parser = seconds)]
     pub scrub_interval: Duration,
     /// With an empty data directory, bootstrap only once all initial members are reachable. Use
@@ -45,8 +45,6 @@ impl RepairArgs {
         let mut options = RepairOptions::default();
         options.enabled = self.self_healing;
         options.repairs_per_day = self.repairs_per_day;
-        options.scrub_interval = self.scrub_interval().unwrap_or(Duration::MAX);
-        options.release = Some(env!("CARGO_PKG_VERSION").into());
         options
     }
 

@@ -111,7 +111,6 @@ impl ServeError {
             )
             | Self::Start(
                 StartError::Storage(StorageError::Corrupt(_))
-                | StartError::Corrupt(_)
                 | StartError::CorruptState(_)
                 | StartError::Diverged { .. }
                 | StartError::ClusterConflict { .. }

@@ -29,17 +29,13 @@ pub(super) async fn run(
     interval: Duration,
     is_dispensable: impl Fn() -> bool + Clone + Send + 'static,
 ) {
-    // Wait half an interval so that this scrub does not coincide with the library's log scrub,
-    // which runs at the end of each interval.
-    let mut delay = interval / 2;
     let error = loop {
         tokio::select! {
-            () = sleep(delay) => {}
+            () = sleep(interval) => {}
             () = reader.suspected() => {}
         }
-        match scrub(&reader).await {
-            Ok(()) => delay = interval,
-            Err(error) => break error,
+        if let Err(error) = scrub(&reader).await {
+            break error;
         }
     };
     for attempt in 0.. {

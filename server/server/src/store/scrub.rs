@@ -1,6 +1,6 @@
 //! Background verification of stored records.
 
-use little_raft_wal::drop_from_page_cache;
+use std::path::Path;
 
 use super::Reader;
 use super::error::StoreError;
@@ -64,4 +64,16 @@ impl Reader {
     pub fn fail(&self, error: StoreError) {
         self.shared.disk.health().fail(error);
     }
+}
+
+/// Evicts a file from the page cache, so that later reads come from the disk. Does nothing if the
+/// file cannot be opened, or on systems other than Linux.
+fn drop_from_page_cache(path: &Path) {
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = std::fs::File::open(path) {
+        // A failure only delays the detection of corruption.
+        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = path;
 }

@@ -163,7 +163,7 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
         &[
             &file,
             "is corrupt at byte ",
-            "remove it from the cluster, move the directory aside and add it as a new member",
+            "remove it from the cluster, move its data aside and add it as a new member",
         ],
     );
     let logged = offset(&ended.logged);

@@ -66,7 +66,7 @@ fn await_repaired(server: &Server) {
 }
 
 #[test]
-fn corrupt_store_is_fetched_again() {
+fn corrupt_store_is_repaired() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
@@ -99,38 +99,33 @@ fn shorten_logs(three: &mut [Server]) {
 }
 
 #[test]
-fn member_with_corrupt_or_lost_store_keeps_its_vote() {
+fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
     let mut three = three(&["--snapshot-count=1"]);
     shorten_logs(&mut three);
     three[0].kill();
-    let store = data(&three[2]).join("store.redb");
-    for (round, is_lost) in [false, true].into_iter().enumerate() {
-        soon(&three[2].client_url, &["put", "newest", &round.to_string()]);
-        three[2].stop();
-        if is_lost {
-            fs::remove_file(&store).expect("path should exist")
-        } else {
-            assert!(rot(&store))
-        }
-        three[2].restart();
-        let newest = soon(
-            &three[2].client_url,
-            &["get", "newest", "--print-value-only"],
-        );
-        assert_eq!(newest.trim(), round.to_string());
-        await_repaired(&three[2]);
-    }
-    assert!(three[2].logged().contains("fetches the state"));
-    // The received data was written directly to the store, so there is no snapshot file that
-    // `recover` could mistake for a copy of the store.
-    let snapshots = fs::read_dir(data(&three[2]).join("raft/snapshots"));
-    assert_eq!(snapshots.expect("path should exist").count(), 0);
+    soon(&three[2].client_url, &["put", "newest", "x"]);
+    three[2].stop();
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("path should exist");
+    three[2].restart();
+    until("the remedy to be logged", || {
+        three[2]
+            .logged()
+            .contains("run `recover` on a healthy member")
+    });
+    assert!(data(&three[2]).join("raft/manifest").exists());
+
+    three[0].restart();
+    await_repaired(&three[2]);
+    assert_eq!(
+        soon(&three[2].client_url, &["get", "newest"]),
+        "newest\nx\n"
+    );
 }
 
 /// The store's checksums are valid, so only a comparison with the other members detects the
 /// problem.
 #[test]
-fn diverged_store_is_replaced_and_preserved() {
+fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
@@ -150,12 +145,22 @@ fn diverged_store_is_replaced_and_preserved() {
     three[2].restart();
     // An unchanged state is not compared again.
     soon(&three[0].client_url, &["put", "later", "x"]);
+    for message in [
+        "to wipe this replica",
+        "to start with the diverged state anyway",
+    ] {
+        until("the server to exit", || three[2].exit_status().is_some());
+        assert_eq!(
+            three[2].exit_status().and_then(|status| status.code()),
+            Some(3)
+        );
+        assert!(three[2].logged().contains(message), "{}", three[2].logged());
+        assert!(data(&three[2]).join("store.redb").exists());
+        three[2].restart();
+    }
+    wipe(&mut three[2]);
+    three[2].restart();
     await_repaired(&three[2]);
-    assert!(
-        data(&three[2])
-            .join("raft/diverged-data/store.redb")
-            .exists()
-    );
 }
 
 /// Moves a stopped server's data onto a separate file system.
@@ -206,7 +211,7 @@ fn check_unmounted_volume(server: &mut Server) {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
+fn old_data_is_deleted_early_only_on_a_small_disk_after_the_demotion() {
     let mut three = three(&[]);
     three[2].stop();
     let Some(disk) = mount(&three[2], "size=1g") else {
@@ -216,34 +221,32 @@ fn old_data_is_deleted_early_only_on_small_disk_with_two_full_copies() {
     let mut healing = Repairer::new(&data);
     (healing.log_dir, healing.state) = (data.join("raft"), vec![data.join("large")]);
     healing.options.repairs_per_day = 1000;
-    let stays = |bytes: u64| {
+    let create = |bytes| {
         let large = fs::File::create(data.join("large")).expect("file should be created");
         large
             .set_len(bytes)
             .expect("sparse file should be extended");
-        let corruption = Corruption::State("a test".into());
-        until("the repair to succeed", || {
-            let old = healing.inspect().expect("directory should be readable");
-            let now = std::time::UNIX_EPOCH
-                .elapsed()
-                .expect("clock should be set");
-            healing
-                .repair(&old, &corruption, &remote_peers(), now)
-                .is_ok()
-        });
-        let folders = fs::read_dir(data.join("raft/corrupt")).expect("path should exist");
-        let stays = folders.count() == 1;
-        fs::remove_dir_all(data.join("raft/corrupt")).expect("path should exist");
-        stays
     };
-    soon(
-        &three[0].client_url,
-        &["put", "the others", "have a leader"],
-    );
-    assert!(stays(1 << 20));
-    until("the old data to be deleted", || !stays(2 << 30));
+    let is_repaired = || {
+        let old = healing.inspect().expect("directory should be readable");
+        let now = std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("clock should be set");
+        let corruption = Corruption::State("a test".into());
+        healing
+            .repair(&old, &corruption, &remote_peers(), now)
+            .is_ok()
+    };
+    for (bytes, kept) in [(1 << 20, 1), (2 << 30, 0)] {
+        create(bytes);
+        until("the repair to succeed", is_repaired);
+        let old_data = fs::read_dir(data.join("raft/corrupt")).expect("path should exist");
+        assert_eq!(old_data.count(), kept);
+        fs::remove_dir_all(data.join("raft/corrupt")).expect("path should exist");
+    }
     three[1].kill();
-    assert!(stays(2 << 30));
+    create(2 << 30);
+    assert!(!is_repaired() && data.join("large").exists());
     drop(disk);
 }
 
@@ -419,9 +422,7 @@ fn unrepairable_corruption_exits_with_code_3() {
 
 #[test]
 fn signal_interrupts_a_repair() {
-    let mut three = three(&["--snapshot-count=1"]);
-    // With a complete log, the member would rebuild its store without its peers.
-    shorten_logs(&mut three);
+    let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[0].kill();
     three[1].kill();

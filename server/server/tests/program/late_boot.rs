@@ -89,15 +89,16 @@ fn member_without_a_store_waits_for_its_peers() {
     });
 
     three[0].restart();
+    three[2].restart();
     let url = &three[1].client_url;
-    soon(url, &["put", "its vote", "counts"]);
+    soon(url, &["put", "it", "serves"]);
     assert_eq!(
         soon(url, &["get", "key", "--print-value-only"]).trim(),
         "value"
     );
     let log = fs::read_to_string(dir.0.join("log")).expect("log should be readable");
     assert!(
-        log.contains(WAITING) && log.contains("fetches the state"),
+        log.contains(WAITING) && log.contains("attempts a repair"),
         "{log}"
     );
 }

@@ -62,7 +62,6 @@ mod recover;
 mod rejoining;
 #[cfg(target_os = "linux")]
 mod reserve;
-mod scrub;
 mod serve;
 #[path = "../sorting/mod.rs"]
 mod sorting;

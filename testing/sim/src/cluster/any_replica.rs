@@ -13,7 +13,7 @@ use little_raft::raw::{Bytes, Encoding, RawStateMachine};
 use little_raft_core::message::Body;
 use little_raft_core::{Now, Raft};
 use little_raft_engine::raw::Kind;
-use little_raft_engine::{EngineInput, ReadTask, Scrubber};
+use little_raft_engine::{EngineInput, ReadTask};
 use little_raft_node::{NodeInput, PeerReply, SharedStatus};
 
 use super::disk::SimDisk;
@@ -54,7 +54,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
     /// Returns the description that the replica gives to its peers.
     pub(super) fn peer_info(&self) -> PeerReply {
-        PeerReply::new(&self.status().get(), String::new())
+        PeerReply::new(&self.status().get())
     }
 
     /// Stops the engine, and returns the node.
@@ -68,10 +68,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
     pub(super) fn pause_snapshot(&mut self) {
         each!(self, replica => replica.files.pause_snapshot());
-    }
-
-    pub(super) fn scrubber(&mut self) -> &mut Scrubber {
-        each!(self, replica => &mut replica.scrubber)
     }
 
     pub(super) fn destination(&self, message: &Message) -> Option<Cow<'_, str>> {
@@ -178,8 +174,8 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
                 .into_iter()
                 .for_each(|it| replica.give(it)),
             (Self::Witness(replica), NodeInput::Stop(why)) => replica.give(NodeInput::Stop(why)),
-            (Self::Witness(replica), NodeInput::Request(job)) => {
-                replica.give(NodeInput::Request(job))
+            (Self::Witness(replica), NodeInput::Unreadable(found)) => {
+                replica.give(NodeInput::Unreadable(found))
             }
             (Self::Witness(replica), NodeInput::Finished(job, is_complete)) => {
                 replica.give(NodeInput::Finished(job, is_complete))
@@ -248,7 +244,6 @@ fn for_witness<M: RawStateMachine<Response: Debug>>(
         EngineInput::SnapshotSaved(base) => EngineInput::SnapshotSaved(base),
         EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
-        EngineInput::Scrubbed(finding) => EngineInput::Scrubbed(finding),
         EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
         EngineInput::Raft(input) => EngineInput::Raft(input),
     })

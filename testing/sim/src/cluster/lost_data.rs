@@ -1,5 +1,5 @@
 //! Data loss on one replica, caused by a wiped disk or a corrupted file. The replica either repairs
-//! itself (`supervisor.rs`) or is replaced by the operator, possibly under the same ID. Until the
+//! itself (`repair.rs`) or is replaced by the operator, possibly under the same ID. Until the
 //! repair or replacement is complete, no other replica loses data and no other member is removed.
 
 use std::ffi::OsStr;
@@ -14,7 +14,6 @@ use little_raft_node::Corruption as Found;
 use super::corruption::Corruption;
 use super::disk::{MACHINE_DIR, SimDisk};
 use super::fault::Fault;
-use super::node::AnyNode;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
@@ -128,16 +127,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn prepare_directory(&mut self, id: u64) {
         if self.disks.is_some() {
             self.host(id).setup.bootstrap.directory_id = self.random.next() | 1;
-        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.is_moved_aside(id) {
+        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.log_files(id).is_empty() {
             self.give_new_directory(id);
             self.data_loss = Some(DataLoss::Repairing(id));
         }
-    }
-
-    /// Returns whether a repair has moved all files. The marker of a divergence is moved last.
-    fn is_moved_aside(&self, id: u64) -> bool {
-        let marker = Path::new(LOG_DIR).join("diverged");
-        self.log_files(id).is_empty() && !self.hosts[&id].disk.paths().contains(&marker)
     }
 
     /// Records that a stopped replica has no log, and creates a new data directory at its next
@@ -170,7 +163,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.data_loss = Some(DataLoss::Corrupted(id, manifest));
     }
 
-    /// Deletes the snapshots and the state machine's files. The member keeps its log and its vote.
+    /// Deletes the snapshots and the state machine's files.
     fn lose_state(&mut self, id: u64) {
         let setup = &self.hosts[&id].setup;
         let members = self.members();
@@ -193,8 +186,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Some(&self.hosts[&id].member_file.as_ref()?.written()?.members)
     }
 
-    /// Records that a replica has started. If it had lost only its state, it has fetched a snapshot
-    /// or can rebuild the state from its log, and must again have every entry that it acknowledged.
+    /// Records that a replica has started. If it has kept its log despite the corruption, it must
+    /// again have every entry that it acknowledged.
     pub(super) fn has_state(&mut self, id: u64) {
         let lost_state = DataLoss::Corrupted(id, SNAPSHOTS_DIR.into());
         if self.data_loss == Some(lost_state) || self.data_loss == Some(DataLoss::Corrupt(id)) {
@@ -304,15 +297,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Some(found) if self.disks.is_some() => self.begin_repair(id, found),
             Some(found) => {
                 self.data_loss = Some(DataLoss::Corrupt(id));
-                // States diverge only in the disk-fault mode, so occasionally treat a lost state as
-                // diverged.
-                let diverged = Found::Diverged(0);
-                let is_diverged = self.hosts[&id]
-                    .node
-                    .as_ref()
-                    .is_some_and(AnyNode::is_fetching)
-                    && self.random.chance(200);
-                self.begin_repair(id, if is_diverged { diverged } else { found });
+                self.begin_repair(id, found);
             }
             None if self.disks.is_some() => self.leave_to_operator(id),
             None => {

@@ -51,7 +51,6 @@ mod replica;
 mod requests;
 mod restored_member;
 mod scheduling;
-mod scrub;
 mod service;
 mod settled;
 mod simulation;

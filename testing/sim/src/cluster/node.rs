@@ -15,7 +15,7 @@ use little_raft_engine::event::Observer;
 use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
 use little_raft_node::{
     Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
-    Settings, SharedStatus, Step,
+    Settings, SharedStatus, Step, others_form_majority,
 };
 
 use super::any_replica::{AnyReplica, WitnessMachine};
@@ -63,22 +63,11 @@ impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
         }
     }
 
-    pub(super) fn repair(&mut self, corruption: Corruption) {
-        match self {
-            Self::Full(node) => node.repair(corruption),
-            Self::Witness(node) => node.repair(corruption),
-        }
-    }
-
     pub(super) fn corruption(&self) -> Option<&Corruption> {
         match self {
             Self::Full(node) => node.corruption(),
             Self::Witness(node) => node.corruption(),
         }
-    }
-
-    pub(super) fn is_fetching(&self) -> bool {
-        matches!(self, Self::Full(node) if node.is_fetching())
     }
 }
 
@@ -250,7 +239,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             _ if self.hosts[&id].running.is_none() => return,
             Job::RecordMembers => self.record_members(id),
             Job::CheckCluster => self.check_cluster(id),
-            Job::Scrub => self.scan(id).is_none(),
+            Job::AwaitMajority => self.await_majority(id),
             Job::PauseSnapshot => {
                 self.host(id)
                     .running
@@ -271,6 +260,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .is_none_or(|(it, writer)| writer.record(it.status(), now));
         self.check_old_data(id);
         is_complete
+    }
+
+    fn await_majority(&mut self, id: u64) -> bool {
+        let status = self.hosts[&id]
+            .running
+            .as_ref()
+            .map(|running| running.status().get());
+        let is_ready = status.is_some_and(|own| others_form_majority(&own, &&self.peers_of(id)));
+        if is_ready {
+            self.reach("unreadable old data led to a repair");
+        }
+        is_ready
     }
 
     fn check_cluster(&mut self, id: u64) -> bool {

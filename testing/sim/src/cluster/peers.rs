@@ -1,12 +1,10 @@
-//! The other members, as a stopped member reaches them during a repair.
+//! The other members, as a corrupt member reaches them during a repair.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
-use std::io::{self, Cursor, Read};
 
 use little_raft::raw::RawStateMachine;
-use little_raft_core::{Identity, Member, Membership, SnapshotMeta};
-use little_raft_engine::SourceRequest;
+use little_raft_core::{Member, Membership};
 use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
 use super::any_replica::AnyReplica;
@@ -22,8 +20,6 @@ pub(super) struct SimPeers<'w, 'a, M: RawStateMachine<Response: Debug>> {
     pub(super) is_demoted: bool,
     /// The demotion that this attempt has requested.
     pub(super) request: RefCell<Option<DemotionRequest>>,
-    /// A random number that selects a byte to corrupt in each download, if any.
-    pub(super) noise: Option<u64>,
 }
 
 /// A demotion that a peer has accepted.
@@ -41,7 +37,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             id,
             is_demoted: false,
             request: RefCell::default(),
-            noise: None,
         }
     }
 
@@ -98,28 +93,5 @@ impl<M: RawStateMachine<Response: Debug>> Peers for &SimPeers<'_, '_, M> {
             version: members.version,
         });
         Err(RepairError::Waiting("the demotion is not committed".into()))
-    }
-
-    fn download(
-        &self,
-        peer: &Member,
-        own: &Identity,
-        index_min: u64,
-    ) -> io::Result<(SnapshotMeta, Box<dyn Read>)> {
-        let Ok(AnyReplica::Full(replica)) = self.replica(peer) else {
-            return Err(io::Error::other("it has no state"));
-        };
-        let snapshot = replica.snapshot_for(SourceRequest {
-            to: own.replica,
-            number: 0,
-            index_min,
-            except: None,
-        });
-        let (base, mut bytes) = snapshot.ok_or_else(|| io::Error::other("it has no snapshot"))?;
-        if let Some(noise) = self.noise {
-            let at = noise % bytes.len() as u64;
-            bytes[at as usize] ^= 1;
-        }
-        Ok((base, Box::new(Cursor::new(bytes))))
     }
 }

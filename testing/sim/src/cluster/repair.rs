@@ -56,10 +56,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(running) = host.running.take() {
             host.node = Some(running.into_node(corruption.stop_reason()));
         }
-        let node = host.node.as_mut().expect("node should exist");
-        if node.corruption() != Some(&corruption) {
-            node.repair(corruption);
-        }
         host.repair = Some(Repair {
             started_at,
             demotion: None,
@@ -78,20 +74,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(node) = host.node.take_if(|node| node.corruption().is_some()) else {
             return self.open(id);
         };
-        let (corruption, is_fetching) = (node.corruption().cloned(), node.is_fetching());
         if self.faults.allows(Fault::PowerCut) && self.random.chance(300) {
             let after = self.random.below(30);
             self.hosts[&id].disk.fail_after(after, Failure::Power);
         }
-        if corruption == Some(Corruption::WrongCluster) {
+        if node.corruption() == Some(&Corruption::WrongCluster) {
             // The empty log is replaced with one that has other initial members.
             self.hosts[&id].durable.forget();
         }
-        let before = self.log_files(id);
+        let (log, state) = (self.log_files(id), self.state_files(id));
         let (node, step) = self.run_attempt(id, node, &mut repair);
         self.host(id).node = Some(node);
-        if !is_fetching && self.log_files(id) != before {
-            self.check_demoted(id);
+        if self.log_files(id) != log || self.state_files(id) != state {
+            self.check_demoted(id, self.log_files(id) != log);
         }
         let disk = &self.hosts[&id].disk;
         if !disk.cancel_power_failure() {
@@ -102,11 +97,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return self.stop_after_disk_failure(id, "its disk failed during a repair");
         }
         match step {
-            Step::Repaired => self.finish_step(id, repair, is_fetching),
+            Step::Repaired => self.finish_step(id, repair),
             Step::Waiting(why, delay) => {
-                if let Some(Corruption::Diverged(_)) = corruption {
-                    self.note_known_divergence(id);
-                }
                 let host = self.host(id);
                 (host.last_error, host.repair) = (why, Some(repair));
                 self.at(
@@ -131,10 +123,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         repair: &mut Repair,
     ) -> (AnyNode<M>, Step) {
         let answer = repair.demotion.take_if(|pending| pending.is_ready());
-        let is_noisy = self.injects_faults && self.random.chance(200);
         let peers = SimPeers {
             is_demoted: answer.is_some_and(|pending| pending.wait().is_ok()),
-            noise: is_noisy.then(|| self.random.next()),
             ..self.peers_of(id)
         };
         let (disk, durable) = (&self.hosts[&id].disk, &self.hosts[&id].durable);
@@ -165,20 +155,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         pending
     }
 
-    fn finish_step(&mut self, id: u64, repair: Repair, is_fetching: bool) {
-        let what = if is_fetching {
-            "snapshot fetched before startup"
-        } else {
-            "corrupted data moved aside"
-        };
+    fn finish_step(&mut self, id: u64, repair: Repair) {
+        let what = "corrupted data moved aside";
         self.reach(what);
         if self.disks.is_some() && self.now > repair.started_at + 30 * self.election_nanos() {
             self.reach("repair waited more than 30 election timeouts");
         }
         self.log_event(format!("{id}: {what}"));
         let host = self.host(id);
-        // A fetch keeps the state machine, which the ledger identifies by this number.
-        host.start += u64::from(!is_fetching);
+        host.start += 1;
         host.repair = Some(repair);
         let start = host.start;
         self.at(MILLI, SimEvent::AttemptRepair { id, start });
@@ -206,10 +191,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         paths
     }
 
+    fn state_files(&self, id: u64) -> Vec<PathBuf> {
+        let mut paths = self.hosts[&id].disk.paths();
+        paths.retain(|path| path.starts_with(MACHINE_DIR));
+        paths
+    }
+
     /// Checks that the cluster no longer depends on the data that a repair has begun to move.
-    fn check_demoted(&mut self, id: u64) {
+    fn check_demoted(&mut self, id: u64, has_moved_log: bool) {
         let directory_id = if self.disks.is_some() {
-            self.note_move(id)
+            self.note_move(id, has_moved_log)
         } else {
             Some(self.hosts[&id].setup.bootstrap.directory_id)
         };

@@ -18,10 +18,10 @@ use little_raft_core::{Entry, Input, Now, Raft};
 use little_raft_engine::storage::save;
 use little_raft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
-    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, Scrubber, SnapshotJob, SnapshotLabel,
-    SnapshotRead, Source, SourceRequest, StoredChunk, Workers,
+    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
+    SnapshotRead, Source, StoredChunk, Workers,
 };
-use little_raft_node::{Job, Node, NodeInput, Running, WalStorage};
+use little_raft_node::{Corruption, Job, Node, NodeInput, Running, WalStorage};
 use little_raft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
@@ -84,7 +84,6 @@ pub(super) struct Replica<M: RawStateMachine> {
     pub(super) node: Node<M>,
     log: LogWriter,
     pub(super) files: FileWorker,
-    pub(super) scrubber: Scrubber,
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
@@ -175,7 +174,6 @@ impl<M: RawStateMachine> Replica<M> {
             node,
             log: workers.log,
             files: workers.files,
-            scrubber: workers.scrubber,
             applier: workers.applier,
             snapshots: workers.snapshots,
             chunk_bytes: setup.chunk_bytes,
@@ -224,13 +222,6 @@ impl<M: RawStateMachine> Replica<M> {
 
     pub(super) fn machine(&self) -> &M {
         self.applier.machine()
-    }
-
-    /// Returns a complete snapshot for a member that has lost its state.
-    pub(super) fn snapshot_for(&self, wanted: SourceRequest) -> Option<(SnapshotMeta, Vec<u8>)> {
-        let (mut source, mut stream) = (self.applier.source(wanted)?, Vec::new());
-        source.write_from(0, &mut stream).ok()?;
-        Some((source.label().base().clone(), stream))
     }
 
     /// Reads the local state, as the library does.
@@ -404,6 +395,10 @@ impl<M: RawStateMachine> Replica<M> {
                         entries,
                     });
                 }
+                if let Some(text) = self.files.corruption.take() {
+                    let found = Corruption::Log(text.to_string());
+                    self.inbox.push_back(NodeInput::Unreadable(found));
+                }
                 return StepOutput::default();
             }
         };
@@ -465,8 +460,13 @@ impl<M: RawStateMachine> Replica<M> {
             None => {}
             Some(SnapshotJob::Save(base, snapshot)) => self.saving = Some((base, snapshot)),
             Some(SnapshotJob::Serve(to, source)) => {
-                let found = self.open(to, source).unwrap_or(SnapshotRead::Failed);
-                self.give(EngineInput::SnapshotRead(to, found));
+                let opened = source.and_then(|source| self.open(to, source));
+                let found = opened.as_ref().err().and_then(Corruption::of_snapshot);
+                self.give(EngineInput::SnapshotRead(
+                    to,
+                    opened.unwrap_or(SnapshotRead::Failed),
+                ));
+                self.inbox.extend(found.map(NodeInput::Unreadable));
             }
         }
         Ok(())

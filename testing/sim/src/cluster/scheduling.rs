@@ -189,11 +189,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
         }
-        self.host(id)
-            .running
-            .iter()
-            .for_each(|it| it.status().engine_stopped(reason.clone()));
-        self.run_job(id, Job::RecordMembers);
+        self.record_stop(id, reason);
         let host = self.host(id);
         (host.running, host.last_error) = (None, reason.to_string());
         self.log_event(format!("{id} stops: {reason}"));
@@ -213,12 +209,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
+    /// Lets a stopping replica record the reason next to its log.
+    pub(super) fn record_stop(&mut self, id: u64, reason: &StopReason) {
+        if let Some(running) = &self.hosts[&id].running {
+            running.status().engine_stopped(reason.clone());
+        }
+        self.run_job(id, Job::RecordMembers);
+    }
+
     /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
     /// by a disk failure or corruption.
     fn failed(&mut self, id: u64, reason: &StopReason) {
         match reason {
             _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
-            StopReason::Diverged { .. } => self.note_divergence(id),
+            StopReason::Diverged { .. } => self.note_divergence(id, reason),
             _ => {}
         }
         self.handle_error(id, &reason.to_string(), Corruption::of(reason));

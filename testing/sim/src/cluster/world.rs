@@ -304,8 +304,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.read_with_half_a_quorum()?;
         self.settle()?;
-        self.repair_in_place()?;
-        self.settle()?;
         self.hang_a_disk()?;
         self.restart_corrupted();
         self.settle()?;

@@ -42,8 +42,8 @@ pub struct FileWorker {
     receiving: Option<Receiving>,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
-    /// Set when a read from the log detects corruption.
-    pub has_found_corruption: bool,
+    /// The corruption that a read from the log has found, until the driver takes it.
+    pub corruption: Option<Arc<str>>,
 }
 
 struct Receiving {
@@ -61,7 +61,7 @@ impl FileWorker {
             snapshots,
             receiving: None,
             observer: None,
-            has_found_corruption: false,
+            corruption: None,
         }
     }
 
@@ -83,7 +83,9 @@ impl FileWorker {
         let read = self
             .reader
             .entries(fetch.first, fetch.last, fetch.max_bytes);
-        self.has_found_corruption |= matches!(read, Err(StorageError::Corrupt(_)));
+        if let Err(StorageError::Corrupt(text)) = &read {
+            self.corruption = Some(text.clone());
+        }
         let entries = read.unwrap_or_else(|error| {
             let Fetch {
                 to, first, last, ..

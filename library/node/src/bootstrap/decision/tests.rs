@@ -31,7 +31,6 @@ fn peer(cluster: u64) -> PeerReply {
         token_hash: Some(token_hash("")),
         has_leader: true,
         members: members(3),
-        version: String::new(),
         applied: 0,
     }
 }

@@ -1,8 +1,9 @@
 //! A state that diverges. Until the digests reveal that, the state can spread like any other. From
-//! then on, it must never run again.
+//! then on, it must never run again, and an operator has to wipe it.
 
 use std::fmt::Debug;
 
+use little_raft::error::StopReason;
 use little_raft::raw::RawStateMachine;
 use little_raft_wal::Disk;
 
@@ -25,32 +26,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.hosts[&id].disk.open(DIVERGENCE_FILE.as_ref()).is_ok()
     }
 
-    /// Records that a replica has stopped because of its digest. If its state has not diverged,
-    /// the stop is reported as unexpected.
-    pub(in crate::cluster) fn note_divergence(&mut self, id: u64) {
+    /// Lets a replica record that it has stopped because of its digest. If its state has not
+    /// diverged, the stop is reported as unexpected.
+    pub(in crate::cluster) fn note_divergence(&mut self, id: u64, reason: &StopReason) {
         if self.has_diverged(id) {
             self.reach("divergence detected");
+            self.record_stop(id, reason);
             let volume = self.volume(id);
             (volume.is_corrupt, volume.has_intact_state) = (true, false);
-        }
-    }
-
-    /// Records that the repair of a diverged state has survived its first attempt.
-    pub(in crate::cluster) fn note_known_divergence(&mut self, id: u64) {
-        if self.disks.is_some() {
-            self.volume(id).is_known_diverged = true;
-        }
-    }
-
-    /// Restarts some of the members that are waiting to replace their diverged state.
-    pub(super) fn restart_diverged(&mut self) {
-        for id in Vec::from_iter(self.hosts.keys().copied()) {
-            let is_waiting = self.volume(id).is_known_diverged && self.hosts[&id].repair.is_some();
-            if is_waiting && self.random.chance(500) {
-                self.reach("diverged member restarted during its repair");
-                self.stop_host(id);
-                self.down(id);
-            }
+            volume.is_known_diverged = true;
         }
     }
 

@@ -188,10 +188,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Records that a repair is moving a log aside, and returns the id of that data directory.
-    pub(in crate::cluster) fn note_move(&mut self, id: u64) -> Option<u64> {
-        self.hosts[&id].durable.forget();
+    /// Records that a repair is moving data aside, and returns the id of that data directory.
+    pub(in crate::cluster) fn note_move(&mut self, id: u64, has_moved_log: bool) -> Option<u64> {
+        if has_moved_log {
+            self.hosts[&id].durable.forget();
+        }
         let volume = self.volume(id);
+        volume.has_intact_state = false;
         if volume.is_foreign {
             return None;
         }
@@ -246,6 +249,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 volume.needs_operator = true;
                 "foreign state rejected at startup"
             }
+            StartError::Diverged { .. } if volume.needs_operator => {
+                "diverged member refused to restart"
+            }
             StartError::ClusterConflict { .. } if volume.is_foreign => {
                 "duplicate cluster refused to restart"
             }
@@ -288,10 +294,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// replica of this cluster.
     pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &RepairError) {
         let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
-        // The only other member is not a majority.
-        let is_pair = self.hosts.len() == 2 && matches!(error, RepairError::VersionMismatch(_));
         let has_no_peers =
-            is_pair || self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
+            self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);
         if has_no_peers && !is_misplaced {

@@ -38,7 +38,7 @@ pub(super) const REACHED: &[&str] = &[
     "cluster restored from a backup",
     "cluster with a witness",
     "divergence detected",
-    "diverged member restarted during its repair",
+    "diverged member refused to restart",
     "disk faults on several members at once",
     "disk faults on all members at once",
     "disk fault while another member is offline",
@@ -46,7 +46,6 @@ pub(super) const REACHED: &[&str] = &[
     "corruption detected",
     "corrupted data moved aside",
     "old data deleted after a repair",
-    "snapshot fetched before startup",
     "power failure during a repair",
     "repair waited more than 30 election timeouts",
     "commits continued during a repair",
@@ -158,7 +157,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let quiet = self.random.between(1, 40) * self.election_nanos();
         self.pass(quiet)?;
-        self.restart_diverged();
         if let Some(id) = bystander {
             self.repair(id);
             self.at(MILLI, SimEvent::Start(id));
