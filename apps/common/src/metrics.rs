@@ -28,27 +28,43 @@ pub struct Metrics {
     replica: ReplicaMetrics,
     latency: HistogramVec,
     errors: IntCounterVec,
+    fsyncs: HistogramVec,
+    round_trips: HistogramVec,
     data_dir: PathBuf,
 }
 
 impl Metrics {
     /// Creates the metrics of the replica in `data_dir`.
     pub fn new(data_dir: &Path) -> Arc<Self> {
-        // Each scrape registers the request metrics under the name of the app.
-        let (registrar, requests) = (Registrar::default(), Registrar::default());
+        // Each scrape registers the metrics in `own` under the name of the app.
+        let (registrar, own) = (Registrar::default(), Registrar::default());
         Arc::new(Self {
             replica: ReplicaMetrics::new(&registrar),
-            latency: requests.times(
+            latency: own.times(
                 "request_duration_seconds",
                 "Request latency in seconds",
                 &["request"],
                 0.000_25,
                 18,
             ),
-            errors: requests.counters(
+            errors: own.counters(
                 "request_errors_total",
                 "Total number of failed requests",
                 &["request", "code"],
+            ),
+            fsyncs: own.times(
+                "fsync_duration_seconds",
+                "Latency of writing and syncing the Raft log in seconds",
+                &[],
+                0.000_1,
+                16,
+            ),
+            round_trips: own.times(
+                "peer_round_trip_seconds",
+                "Round-trip time to the followers in seconds",
+                &[],
+                0.000_1,
+                16,
             ),
             data_dir: data_dir.into(),
             registrar,
@@ -57,6 +73,13 @@ impl Metrics {
 
     pub(crate) fn on_event(&self, event: &Event) {
         self.replica.on_event(event);
+        let (histogram, time) = match event {
+            Event::Synced(time) => (&self.fsyncs, time),
+            Event::RoundTrip(_, time) => (&self.round_trips, time),
+            _ => return,
+        };
+        let histogram = histogram.with_label_values::<&str>(&[]);
+        histogram.observe(time.as_secs_f64());
     }
 
     /// Records the latency of a request. `request` must come from a fixed set of names.
@@ -107,6 +130,8 @@ impl Metrics {
         };
         scrape.add(Ok(self.latency.clone()));
         scrape.add(Ok(self.errors.clone()));
+        scrape.add(Ok(self.fsyncs.clone()));
+        scrape.add(Ok(self.round_trips.clone()));
         let (has_leader, is_leader) = (status.leader.is_some(), status.leader == Some(status.id));
         scrape.gauge("has_leader", "Whether a leader is known", has_leader.into());
         scrape.gauge("is_leader", "Whether this is the leader", is_leader.into());

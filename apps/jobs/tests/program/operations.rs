@@ -220,6 +220,7 @@ fn metrics_cover_requests_disk_events_and_archive() {
     for name in [
         r#"jobs_request_duration_seconds_sum{request="put"}"#,
         r#"jobs_request_errors_total{code="UNKNOWN_COMMAND",request="other"}"#,
+        "jobs_fsync_duration_seconds_count",
         "jobs_disk_available_bytes",
         r#"little_raft_elections_total{cause="timeout"}"#,
         "little_raft_archive_is_writer",
