@@ -9,8 +9,7 @@ use little_raft_engine::raw::RawStateMachine;
 use little_raft_engine::{EngineInput, TransferRequest};
 use little_raft_node::Status;
 
-use crate::client::blocking::decode_response;
-use crate::client::request::{Failure, Request};
+use crate::client::request::{Failure, Request, decode_response};
 use crate::replica::Replica;
 
 impl<M: RawStateMachine> Replica<M> {

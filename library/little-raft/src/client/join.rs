@@ -9,8 +9,7 @@ use little_raft_engine::JOIN_TIMEOUT;
 use little_raft_engine::error::StartError;
 use little_raft_node::PeerReply;
 
-use crate::client::blocking::{after, decode_response};
-use crate::client::request::{Failure, JoinRequest, Request};
+use crate::client::request::{Failure, JoinRequest, Request, after, decode_response};
 use crate::transport::Requester;
 
 /// The timeout of the request for a replica's cluster id.

@@ -1,7 +1,6 @@
 //! The sending side of the requests between replicas, for joining, repair and probes. The receiving
 //! side is in `serving/mod.rs`.
 
-pub(crate) mod blocking;
 mod join;
 pub(crate) mod probe;
 mod repair;

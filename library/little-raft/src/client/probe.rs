@@ -8,8 +8,7 @@ use little_raft_core::{Codec, Member};
 use little_raft_engine::identity::token_hash;
 use little_raft_node::PeerReply;
 
-use super::blocking::{after, decode_response};
-use super::request::Request;
+use super::request::{Request, after, decode_response};
 use crate::transport::{Cluster, Requester};
 
 /// Queries other replicas, for example before the local replica has started. Its methods block,

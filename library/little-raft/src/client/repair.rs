@@ -1,16 +1,21 @@
-//! The requests that a node sends to its peers while it has no engine.
+//! The requests that a node sends to its peers to find its cluster, and for a repair.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
+use bytes::Bytes;
 use little_raft_core::{Codec, Member, Membership};
 use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
 
-use crate::client::blocking::{BlockingClient, TRANSIT, after, decode_response};
-use crate::client::request::{Failure, Request};
+use crate::client::request::{Failure, Request, after, decode_response};
 use crate::transport::Requester;
 
 /// The time after which an unresponsive replica is considered down.
 const PROBE: Duration = Duration::from_secs(2);
+/// The longest time that a peer may spend on a request that needs a quorum.
+const ATTEMPT: Duration = Duration::from_secs(5);
+/// The additional time that the response may take in transit.
+const TRANSIT: Duration = Duration::from_millis(500);
 
 /// The peers that are reachable through a transport.
 #[derive(Clone)]
@@ -32,57 +37,37 @@ impl RemotePeers {
         responses.filter_map(decode).collect()
     }
 
-    fn client(&self, peer: &Member) -> BlockingClient {
-        BlockingClient::for_peer(self.0.clone(), &peer.address)
+    /// Makes one attempt at an idempotent request.
+    fn call(&self, peer: &Member, request: &Request, time: Duration) -> Result<Bytes, RepairError> {
+        let response = self
+            .0
+            .call(&peer.address, request.encode_with(time), time + TRANSIT);
+        let waiting = |text| RepairError::Waiting(format!("{}: {text}", peer.address));
+        match response.and_then(decode_response) {
+            Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(Failure::Rejected(text))) => Err(RepairError::Rejected(text)),
+            Ok(Err(failure)) => Err(waiting(failure.to_string())),
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                Err(RepairError::Rejected(error.to_string()))
+            }
+            Err(error) => Err(waiting(error.to_string())),
+        }
     }
 }
 
 impl Peers for RemotePeers {
     fn peer_info(&self, peer: &Member) -> Result<PeerReply, RepairError> {
-        Ok(self.client(peer).peer_info()?)
+        let reply = self.call(peer, &Request::PeerInfo, PROBE)?;
+        PeerReply::from_bytes(reply).map_err(|error| RepairError::Waiting(error.to_string()))
     }
 
     fn members(&self, peer: &Member) -> Option<Membership> {
-        self.client(peer).committed_members()
+        Codec::from_bytes(self.call(peer, &Request::Members, ATTEMPT).ok()?).ok()
     }
 
     fn demote(&self, peer: &Member, demotion: &Demotion) -> Result<(), RepairError> {
-        Ok(self.client(peer).demote(demotion)?)
-    }
-}
-
-impl From<Failure> for RepairError {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Rejected(text) => Self::Rejected(text),
-            other => Self::Waiting(other.to_string()),
-        }
-    }
-}
-
-impl BlockingClient {
-    /// Returns a client for idempotent requests to one peer.
-    pub(crate) fn for_peer(requester: Requester, address: &str) -> Self {
-        let address = address.into();
-        Self { requester, address }
-    }
-
-    /// Requests that the cluster demote this member to learner, and waits until that is committed.
-    pub(crate) fn demote(&self, demotion: &Demotion) -> Result<(), Failure> {
         let request = Request::Demote(demotion.clone());
-        self.call(&request, after(Duration::MAX)).map(drop)
-    }
-
-    /// Fetches the description of one replica, without retrying.
-    pub(crate) fn peer_info(&self) -> Result<PeerReply, Failure> {
-        let reply = self.call(&Request::PeerInfo, after(PROBE))?;
-        PeerReply::from_bytes(reply).map_err(|error| Failure::Transient(error.to_string()))
-    }
-
-    /// Returns the committed membership, which the replica sends only after a read barrier.
-    pub(crate) fn committed_members(&self) -> Option<Membership> {
-        let reply = self.call(&Request::Members, after(Duration::MAX));
-        Codec::from_bytes(reply.ok()?).ok()
+        self.call(peer, &request, ATTEMPT).map(drop)
     }
 }
 
@@ -90,7 +75,6 @@ impl BlockingClient {
 mod tests {
     use std::io;
 
-    use bytes::Bytes;
     use little_raft_core::Message;
 
     use super::*;
@@ -122,10 +106,7 @@ mod tests {
 
     #[test]
     fn distant_follower_counts_as_caught_up() {
-        assert!(
-            BlockingClient::for_peer(Requester::new(DistantFollower), "a")
-                .committed_members()
-                .is_some()
-        );
+        let peers = RemotePeers(Requester::new(DistantFollower));
+        assert!(peers.members(&Member::voter(1, "a")).is_some());
     }
 }

@@ -1,6 +1,7 @@
 //! The requests between replicas. The wire format is in `FORMAT.md` of the network crate.
 
-use std::time::Duration;
+use std::io::{self, ErrorKind};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use little_raft_core::{Codec, InstanceId, ReplicaId, codec_enum, codec_struct};
@@ -69,6 +70,21 @@ impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self, Self::Transient(_) | Self::Unknown(_))
     }
+}
+
+/// Decodes a response. The outer error means that no running replica responded.
+pub(crate) fn decode_response(response: Bytes) -> io::Result<Result<Bytes, Failure>> {
+    if response.is_empty() {
+        let text = "the replica is not running";
+        return Err(io::Error::new(ErrorKind::ConnectionRefused, text));
+    }
+    Codec::from_bytes(response).map_err(io::Error::other)
+}
+
+/// Returns the deadline for a timeout, which may be `Duration::MAX`.
+pub(crate) fn after(timeout: Duration) -> Instant {
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+    Instant::now() + timeout.min(YEAR)
 }
 
 codec_enum! {
