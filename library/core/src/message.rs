@@ -397,7 +397,7 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 7;
+    pub const VERSION: u8 = 8;
 }
 
 codec_struct! {

@@ -7,7 +7,7 @@ use little_raft_core::message::MessageClass;
 use crate::Reason;
 
 /// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 9;
+pub const WIRE_VERSION: u16 = 10;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";

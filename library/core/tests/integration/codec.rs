@@ -471,7 +471,7 @@ fn message_encoding_is_stable() {
         bytes.collect()
     };
     let expected = [
-        "07".to_owned(),                     // version
+        "08".to_owned(),                     // version
         numbers(&[9]) + "00",                // cluster, instance
         numbers(&[2, 3, 0xf0, 0xb0]),        // from, to, from_directory_id, bound_in
         "01".to_owned() + &numbers(&[0xf1]), // to_directory_id

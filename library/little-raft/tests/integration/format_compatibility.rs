@@ -1,23 +1,25 @@
 //! Tests for format compatibility. The current version must be able to read the data directories
 //! and every kind of message that earlier versions wrote.
 //!
-//! After the first release, the files in `kept` must never be regenerated. A change that fails
+//! After the first release, the fixtures must never be regenerated. A change that fails
 //! these tests would lose the data of existing clusters, or prevent replicas of different versions
-//! from communicating. Append new kinds of messages to `fixtures/messages.txt`.
+//! from communicating. Append new kinds of messages to `fixtures/messages.txt`. Until then,
+//! `UPDATE_FIXTURES=1` writes `fixtures/directory.txt` again.
 
 use std::collections::HashSet;
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, str};
+use std::{env, fs, str};
 
-use little_raft::cluster::{Codec, MemoryCluster, Message, ReplicaId, Role};
+use little_raft::cluster::{Codec, MemberChange, MemoryCluster, Message, ReplicaId, Role};
+use little_raft::config::Timing;
 use little_raft::error::DecodeError;
 use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use little_raft::request::{ProposeOptions, RequestId};
-use little_raft::{Context, Replica};
+use little_raft::{Builder, Context, Replica};
 
-use crate::common::{Dir, Watchdog, outcome, response};
+use crate::common::{Dir, Watchdog, outcome, response, stop, until};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -51,17 +53,69 @@ impl RawStateMachine for Journal {
     }
 }
 
-/// The directory has four segments, two snapshots, two terms, and all kinds of entries.
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory.txt");
+
+fn builder(dir: &Path) -> Builder<Journal> {
+    Replica::builder(1)
+        .members([(1, "one:7001")])
+        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
+        .data_dir(dir)
+        .cluster(MemoryCluster::new().link(1))
+}
+
+/// Writes several segments, two snapshots and two terms, with commands, sessions, digests and
+/// membership changes. The file `session` has the id of the session.
+fn write_directory_fixture() {
+    let dir = Dir::new("fixture");
+    let start = || {
+        let builder = builder(&dir.0).options(|options| {
+            options.segment_bytes = Some(4096);
+            options.digest_interval = Duration::from_millis(10);
+        });
+        builder.start(Journal::default).expect("starts")
+    };
+    let mut replica = start();
+    let mut session = outcome(replica.register_session()).expect("registers");
+    for count in 1..=60 {
+        let mut options = ProposeOptions::new();
+        if [11, 51].contains(&count) {
+            options = options.request_id(session.next_request_id());
+        }
+        outcome(replica.propose_with(format!("command {count}").into(), options)).expect("commits");
+        if [20, 40].contains(&count) {
+            outcome(replica.take_snapshot()).expect("saves");
+        } else if count == 45 {
+            stop([replica]);
+            replica = start();
+        }
+    }
+    let learners = MemberChange::new()
+        .add_learner(2, "two:7002")
+        .add_learner(3, "three:7003");
+    outcome(replica.change_members(learners.set_priority(1, 3))).expect("changes");
+    let timing = Timing {
+        heartbeat: Duration::from_millis(30),
+        election: Duration::from_millis(300),
+    };
+    outcome(replica.set_timing(timing)).expect("changes");
+    until("a digest", || {
+        (replica.status().last_matching_digest > 60).then_some(())
+    });
+    stop([replica]);
+    fs::write(dir.0.join("session"), session.id().to_string()).expect("writes");
+    fs::write(DIRECTORY, describe_files(&dir.0, Path::new(""))).expect("writes");
+}
+
 #[test]
 fn data_directory_fixture_is_readable() {
     let _watchdog = Watchdog::new();
+    if env::var_os("UPDATE_FIXTURES").is_some() {
+        write_directory_fixture();
+    }
     let dir = Dir::new("kept");
-    write_files(include_str!("../fixtures/directory.txt"), &dir.0);
-    let replica = Replica::<Journal>::builder(1)
-        .members([(1, "one:7001")])
-        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
-        .data_dir(&dir.0)
-        .cluster(MemoryCluster::new().link(1))
+    write_files(&fs::read_to_string(DIRECTORY).expect("reads"), &dir.0);
+    let session = fs::read_to_string(dir.0.join("session")).expect("reads");
+    let replica = builder(&dir.0)
         .start(Journal::default)
         .expect("replica should start");
 
@@ -98,7 +152,7 @@ fn data_directory_fixture_is_readable() {
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {
         let request_id = RequestId {
-            session: 18_221_036_056_502_535_011,
+            session: session.parse().expect("id should be a number"),
             number,
             settled: 1,
         };
@@ -178,6 +232,30 @@ fn write_files(text: &str, dir: &Path) {
             .expect("temp dir should be writable");
         fs::write(path, bytes).expect("temp dir should be writable");
     }
+}
+
+/// Describes the files in a subdirectory of `dir` for [`write_files`].
+fn describe_files(dir: &Path, subdirectory: &Path) -> String {
+    let entries = fs::read_dir(dir.join(subdirectory)).expect("lists");
+    let mut names = Vec::from_iter(entries.map(|entry| entry.expect("lists").file_name()));
+    names.sort();
+    let mut text = String::new();
+    for name in names.iter().map(|name| subdirectory.join(name)) {
+        if dir.join(&name).is_dir() {
+            text += &describe_files(dir, &name);
+            continue;
+        }
+        text += &format!("file {}\n", name.display());
+        for line in fs::read(dir.join(&name)).expect("reads").chunks(56) {
+            if line.iter().all(|byte| *byte == 0) {
+                text += &format!("zeros {}", line.len());
+            } else {
+                text.extend(line.iter().map(|byte| format!("{byte:02x}")));
+            }
+            text.push('\n');
+        }
+    }
+    text
 }
 
 fn from_hex(digits: &str) -> Vec<u8> {

@@ -15,7 +15,7 @@ use crate::peer::PeerReply;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
 const HEADER: &[u8] =
-    b"Little Raft member file, format 3. Delete it only to bootstrap a new, empty cluster.\n";
+    b"Little Raft member file, format 4. Delete it only to bootstrap a new, empty cluster.\n";
 const BYTES_MAX: usize = 16 << 20;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

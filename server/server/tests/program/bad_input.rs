@@ -96,14 +96,14 @@ fn newer_format_is_rejected_and_left_intact() {
     let path = kept.data().join("raft/identity");
     let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
-    newer[8..12].copy_from_slice(&7_u32.to_le_bytes());
+    newer[8..12].copy_from_slice(&99_u32.to_le_bytes());
     fs::write(&path, newer).expect("file should be writable");
     let ended = kept.refused_with(&[]);
     ended.with(
         1,
         &[
             &path.display().to_string(),
-            "format version 7",
+            "format version 99",
             "use the binary that wrote it",
         ],
     );

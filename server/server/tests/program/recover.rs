@@ -242,7 +242,7 @@ fn unrecoverable_directory_is_reported() {
             "raft/identity",
             &[8],
             1,
-            "identity has format version 99, but this binary reads version 6",
+            "identity has format version 99, but this binary reads version 7",
         ),
         ("raft/identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.
