@@ -35,7 +35,7 @@ impl<T, E> Pending<T, E> {
     /// Panics if it would block inside `apply` or a read closure, because that would deadlock.
     pub fn wait(self) -> Result<T, E> {
         assert!(
-            !is_replica_thread() || self.is_ready(),
+            !IS_REPLICA_THREAD.get() || self.is_ready(),
             "cannot wait for a replica inside a state machine or a read closure, because that \
              would deadlock"
         );
@@ -82,11 +82,6 @@ thread_local! {
 /// could deadlock.
 pub fn set_replica_thread(is_replica_thread: bool) {
     IS_REPLICA_THREAD.set(is_replica_thread);
-}
-
-/// Returns whether the current thread belongs to a replica.
-pub(crate) fn is_replica_thread() -> bool {
-    IS_REPLICA_THREAD.get()
 }
 
 impl<T, E> Future for Pending<T, E> {

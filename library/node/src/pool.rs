@@ -8,6 +8,8 @@ use std::{io, thread};
 
 const QUEUED_MAX: usize = 4096;
 const QUEUED_BYTES_MAX: usize = 64 << 20;
+/// The idle time after which a thread exits, so that a pool needs no explicit shutdown.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Blocking work.
 pub type Job = Box<dyn FnOnce() + Send>;
@@ -16,8 +18,6 @@ pub type Job = Box<dyn FnOnce() + Send>;
 pub struct Pool {
     name: &'static str,
     max_threads: usize,
-    /// The idle time after which a thread exits, so that a pool needs no explicit shutdown.
-    idle_timeout: Duration,
     state: Mutex<State>,
     has_job: Condvar,
     thread_exited: Condvar,
@@ -35,21 +35,15 @@ struct State {
 }
 
 impl Pool {
-    /// Returns a pool whose threads exit after they have been idle for `idle_timeout`.
-    fn new(name: &'static str, max_threads: usize, idle_timeout: Duration) -> Arc<Self> {
+    /// Returns a pool that keeps its threads only during a burst.
+    pub fn on_demand(name: &'static str, max_threads: usize) -> Arc<Self> {
         Arc::new(Self {
             name,
             max_threads,
-            idle_timeout,
             state: Mutex::default(),
             has_job: Condvar::new(),
             thread_exited: Condvar::new(),
         })
-    }
-
-    /// Returns a pool that keeps its threads only during a burst.
-    pub fn on_demand(name: &'static str, max_threads: usize) -> Arc<Self> {
-        Self::new(name, max_threads, Duration::from_millis(20))
     }
 
     /// Queues a job, or drops it and returns `false` if the queue is full or no thread can run it.
@@ -110,8 +104,7 @@ impl Pool {
 
     fn work(&self) {
         while let Some(job) = self.next_job() {
-            // Catch panics from a custom transport or encoding. The job's `Pending` is still
-            // completed, because the job is dropped during unwinding.
+            // Catch panics, for example from a custom transport, so that the pool keeps its thread.
             drop(catch_unwind(AssertUnwindSafe(job)));
         }
     }
@@ -124,7 +117,7 @@ impl Pool {
         let must_wait = |state: &mut State| state.jobs.is_empty() && !state.is_finishing;
         let waited = self
             .has_job
-            .wait_timeout_while(state, self.idle_timeout, must_wait);
+            .wait_timeout_while(state, IDLE_TIMEOUT, must_wait);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.idle -= 1;
         let Some((job, bytes)) = state.jobs.pop_front() else {
@@ -165,7 +158,7 @@ mod tests {
     #[test]
     fn threads_and_queue_are_bounded() {
         let (pool, gate) = (
-            Pool::new("test", THREADS_MAX, DEADLINE),
+            Pool::on_demand("test", THREADS_MAX),
             Arc::new(Mutex::new(())),
         );
         let closed = gate.lock().expect("lock should not be poisoned");

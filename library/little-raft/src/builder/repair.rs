@@ -1,7 +1,5 @@
 //! The settings for repairs.
 
-use std::path::PathBuf;
-
 use little_raft_engine::raw::RawStateMachine;
 use little_raft_node::{RepairOptions, Repairer};
 
@@ -52,7 +50,10 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.repair_options.enabled || self.has_custom_storage {
             return None;
         }
-        let (dir, state) = self.member_paths();
+        let (dir, state) = match &self.layout {
+            Some(layout) => (layout.dir.clone(), layout.state.clone()),
+            None => (self.chosen_data_dir(), vec![self.chosen_state_dir()]),
+        };
         Some(Repairer {
             replica: Some(self.id),
             log_dir: self.chosen_data_dir(),
@@ -62,13 +63,5 @@ impl<M: RawStateMachine> Builder<M> {
             waits_for_all: self.bootstrap.wait_for_all,
             ..Repairer::new(dir)
         })
-    }
-
-    /// Returns the directory that contains all of the member's data, and the paths of its state.
-    fn member_paths(&self) -> (PathBuf, Vec<PathBuf>) {
-        match &self.layout {
-            Some(layout) => (layout.dir.clone(), layout.state.clone()),
-            None => (self.chosen_data_dir(), vec![self.chosen_state_dir()]),
-        }
     }
 }

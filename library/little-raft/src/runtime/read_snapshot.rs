@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Receiver, channel};
 
 use little_raft_core::ReplicaId;
 use little_raft_engine::raw::RawStateMachine;
@@ -33,10 +33,9 @@ impl<M: RawStateMachine> Runtime<M> {
         to: ReplicaId,
         source: Source<M::Snapshot>,
     ) -> io::Result<ChunkReader> {
-        let (label, (offsets, wanted)) = (source.label().clone(), channel());
+        let (label, (offsets, requests)) = (source.label().clone(), channel());
         self.spawn("raft-read-snapshot", move |runtime| {
-            let report = |read| runtime.push(EngineInput::SnapshotRead(to, read));
-            if let Err(error) = runtime.read_chunks(source, || wanted.recv().ok(), report) {
+            if let Err(error) = runtime.read_chunks(to, source, &requests) {
                 runtime.snapshot_failed(to, &error);
             }
             Ok(())
@@ -57,25 +56,24 @@ impl<M: RawStateMachine> Runtime<M> {
     /// the requested offset.
     fn read_chunks(
         &self,
+        to: ReplicaId,
         mut source: Source<M::Snapshot>,
-        wanted: impl Fn() -> Option<u64>,
-        report: impl Fn(SnapshotRead),
+        requests: &Receiver<u64>,
     ) -> io::Result<()> {
         let label = source.label().clone();
         let mut next = None;
-        while let Some(begin) = next.or_else(&wanted) {
+        while let Some(begin) = next.or_else(|| requests.recv().ok()) {
             next = Some(begin);
             let mut is_wanted = true;
             let on_chunk = |offset, data: Vec<u8>, done| {
-                let now_wanted = next.take().or_else(&wanted);
+                let now_wanted = next.take().or_else(|| requests.recv().ok());
                 is_wanted = now_wanted == Some(offset);
                 if !is_wanted {
                     next = now_wanted;
                     return Err(io::Error::other("chunk is no longer needed"));
                 }
-                report(SnapshotRead::Chunk(
-                    label.chunk(offset, data.into(), done).into(),
-                ));
+                let chunk = SnapshotRead::Chunk(label.chunk(offset, data.into(), done).into());
+                self.push(EngineInput::SnapshotRead(to, chunk));
                 Ok(())
             };
             let mut writer = ChunkWriter::new(begin, self.settings.chunk_bytes, on_chunk);
