@@ -25,7 +25,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The maximum number of objects per delete request.
 const DELETED_MAX: usize = 1_000;
 
-/// A request that applies the timeouts itself, because its duration depends on the size of the data.
+/// A request that applies the timeouts itself, because its duration depends on the size of the
+/// data.
 type Transfer<I, F> = fn(Arc<dyn ObjectStore>, Timeouts, I) -> F;
 
 /// Determines which segments are merged. Times are in nanoseconds, and only tests change them.

@@ -47,7 +47,9 @@ pub(crate) struct ChainEnd {
 
 codec_struct! {
     Segment { end, entries }
-    ChainEnd { name, run, until, last, directories, revision, retention, idle_interval, clock, timeline }
+    ChainEnd {
+        name, run, until, last, directories, revision, retention, idle_interval, clock, timeline
+    }
 }
 
 impl Segment {

@@ -8,7 +8,9 @@ use bytes::{Bytes, BytesMut};
 use crate::*;
 
 codec_enum! {
-    EntryKind as "entry kind" { Noop = 0, Command = 1, Membership = 2, Session = 3, Digest = 4, Wake = 5 }
+    EntryKind as "entry kind" {
+        Noop = 0, Command = 1, Membership = 2, Session = 3, Digest = 4, Wake = 5,
+    }
     Role as "member role" { Voter = 0, Learner = 1 }
     Rejection as "refusal" {
         NoLeader = 0, Transferring = 1, Busy = 2, DiskFull = 3, VersionMismatch(version) = 4, Change(error) = 5, Gap(last) = 6,

@@ -15,8 +15,9 @@ mod start;
 
 /// The hint that is appended to errors about corruption that has not been repaired.
 const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-healing repairs this \
-    replica, or you can remove it from the cluster, move its data aside and add it as a new member; \
-    otherwise keep all data directories, and run `recover` on a healthy member or restore a backup";
+    replica, or you can remove it from the cluster, move its data aside and add it as a new \
+    member; otherwise keep all data directories, and run `recover` on a healthy member or restore \
+    a backup";
 
 /// A peer's rejection of a connection from this replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -467,8 +468,8 @@ pub enum StopReason {
     /// The state machine reported an error.
     #[error("the state machine failed: {0}")]
     Machine(Arc<str>),
-    /// The replica's state has diverged from that of the majority. It is not repaired automatically,
-    /// because that would hide a bug in `apply`.
+    /// The replica's state has diverged from that of the majority. It is not repaired
+    /// automatically, because that would hide a bug in `apply`.
     #[error(
         "the state diverged from the majority at index {index}; possible causes: a \
          non-deterministic state machine, an incomplete snapshot, binaries that apply a command \

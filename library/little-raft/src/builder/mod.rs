@@ -275,8 +275,8 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// While `check` fails, the replica logs the error, rejects requests, and retries every second.
     /// The check is skipped if the replica has a log, is joining, or finds a peer that has the
-    /// cluster's data, for which a custom transport must implement [`Cluster::request`]. The replica
-    /// can neither rejoin nor stop during a call, so `check` needs a timeout.
+    /// cluster's data, for which a custom transport must implement [`Cluster::request`]. The
+    /// replica can neither rejoin nor stop during a call, so `check` needs a timeout.
     pub fn before_bootstrap(
         mut self,
         check: impl Fn() -> Result<(), String> + Send + Sync + 'static,

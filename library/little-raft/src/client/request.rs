@@ -89,7 +89,8 @@ pub(crate) fn after(timeout: Duration) -> Instant {
 
 codec_enum! {
     Request as "request" {
-        Members = 0, Demote(demotion) = 1, PeerInfo = 2, Join(joiner) = 3, Transfer { instance, to } = 4,
+        Members = 0, Demote(demotion) = 1, PeerInfo = 2, Join(joiner) = 3,
+        Transfer { instance, to } = 4,
     }
     Failure as "failure" {
         Rejected(text) = 0, Transient(text) = 1, Unknown(text) = 2,

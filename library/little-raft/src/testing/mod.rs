@@ -34,7 +34,7 @@ pub struct Violation {
     pub found: String,
 }
 
-/// Returns a client for the requests of a repair, for this project's own tests.
+/// Returns the peers that a repair reaches over TCP, for this project's own tests.
 #[cfg(feature = "net")]
 #[doc(hidden)]
 pub fn remote_peers() -> impl little_raft_node::Peers {

@@ -271,8 +271,8 @@ impl Facts<'_> {
         candidates.max_by_key(|peer| peer.instance.map(|it| it.created))
     }
 
-    /// Returns whether the configured token may be that of the peer's cluster. It may be if a member
-    /// has the same token, or if none of the members that replied has a token.
+    /// Returns whether the configured token may be that of the peer's cluster. It may be if a
+    /// member has the same token, or if none of the members that replied has a token.
     fn has_token_of(&self, peer: &PeerReply) -> bool {
         let members = self.peers.iter().filter(|it| it.cluster == peer.cluster);
         let hashes = Vec::from_iter(members.filter_map(|member| member.token_hash));

@@ -38,7 +38,8 @@ pub(super) struct Volume {
     pub(super) was_unbound: bool,
     /// Whether the volume is corrupt in a way that the member cannot repair by itself.
     pub(super) needs_operator: bool,
-    /// Whether the member has recorded that its state has diverged, and no fault has occurred since.
+    /// Whether the member has recorded that its state has diverged, and no fault has occurred
+    /// since.
     pub(super) is_known_diverged: bool,
 }
 
