@@ -479,6 +479,9 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     until("a write", || outcome(first.propose(0)).ok());
     assert_eq!((view.total, total(&second)), (100, 100));
     assert!(state_dir.join("record").exists());
+    until("the old state to be deleted", || {
+        (fs::read_dir(elsewhere.path()).unwrap().count() == 1).then_some(())
+    });
     stop([first, second]);
 }
 

@@ -1,7 +1,7 @@
 //! Moves the corrupt data of a stopped member aside, once the cluster can replace it.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use little_raft_core::Identity;
@@ -65,7 +65,7 @@ impl Repairer {
             self.move_into(&path, &to).map_err(not_moved(&path))?;
         }
         self.record_repair(&mut file, &cause, now, Some(name));
-        self.make_room(&to)
+        self.old_data().try_for_each(|dir| self.make_room(&dir))
     }
 
     fn demote(
@@ -136,15 +136,9 @@ impl Repairer {
         let to = dir.join(path.file_name().unwrap_or_default());
         match self.disk.rename(path, &to) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            // The state is on another file system, so it stays there until an operator deletes it.
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                let beside = path.with_extension(dir.file_name().unwrap_or_default());
-                self.disk.remove_dir(&beside)?;
-                self.disk.rename(path, &beside)?;
-                tracing::warn!(
-                    "moved the old state to {}; delete it after the repair",
-                    beside.display()
-                );
+                self.disk.remove_dir(&sibling(path))?;
+                self.disk.rename(path, &sibling(path))?;
             }
             moved => moved?,
         }
@@ -154,15 +148,19 @@ impl Repairer {
             .map_or(Ok(()), |from| self.disk.sync_dir(from))
     }
 
+    /// Returns the directories in which a repair may have kept old data.
+    pub(super) fn old_data(&self) -> impl Iterator<Item = PathBuf> {
+        let siblings = self.state.iter().map(|path| sibling(path));
+        [self.log_dir.join(CORRUPT_DATA)]
+            .into_iter()
+            .chain(siblings)
+    }
+
     /// Deletes the old data early if the disk has no room for a second copy. The members that have
     /// committed the demotion have all committed entries.
     fn make_room(&self, old_data: &Path) -> Result<(), RepairError> {
-        let needed = self.bytes_in(old_data) + SPARE_BYTES;
-        if self
-            .disk
-            .free_bytes(&self.log_dir)
-            .is_none_or(|free| free >= needed)
-        {
+        let (old, free) = (self.bytes_in(old_data), self.disk.free_bytes(old_data));
+        if old == 0 || free.is_none_or(|free| free >= old + SPARE_BYTES) {
             return Ok(());
         }
         let path = old_data.display();
@@ -181,6 +179,13 @@ impl Repairer {
             .map(|name| self.bytes_in(&path.join(name)))
             .sum()
     }
+}
+
+/// Returns the path at which a state is kept if it is on another file system than the log.
+fn sibling(state: &Path) -> PathBuf {
+    let mut name = state.file_name().unwrap_or_default().to_owned();
+    name.push(".before-raft-repair");
+    state.with_file_name(name)
 }
 
 fn not_moved(path: &Path) -> impl FnOnce(io::Error) -> RepairError {

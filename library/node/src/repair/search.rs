@@ -12,8 +12,8 @@ use crate::peer::PeerReply;
 const UNKNOWN: ReplicaId = ReplicaId(0);
 /// The maximum number of peers that one search queries.
 const PEERS_MAX: usize = 256;
-const REMEDY: &str = "if the other members can never form a majority again, run `recover` on a \
-    healthy member, or restore a backup";
+const REMEDY: &str = "if the other members can never form a majority again, and a restart of this \
+    one does not help, run `recover` on a healthy member, or restore a backup";
 
 impl Repairer {
     /// Calls `attempt` for each full member that responds, until it succeeds or fails permanently.

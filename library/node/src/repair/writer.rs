@@ -8,7 +8,7 @@ use little_raft_engine::error::StopReason;
 use little_raft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
-use super::{CORRUPT_DATA, DIVERGED, DUPLICATE, Repairer};
+use super::{DIVERGED, DUPLICATE, Repairer};
 use crate::status::SharedStatus;
 
 /// The writer of a running member's member file.
@@ -126,14 +126,20 @@ impl MemberFileWriter {
     /// Renames the old data of a repair that ends in another cluster, so that it is never deleted.
     /// It may be the last copy of the former cluster's data. Returns a message for the operator.
     fn preserve_old_data(&self, now: Duration) -> io::Result<String> {
-        let text = "this member now belongs to a new cluster, without the data of the former one";
-        let dir = &self.repairer.log_dir;
-        let kept = dir.join(format!("former-cluster-{}", now.as_millis()));
-        match self.repairer.disk.rename(&dir.join(CORRUPT_DATA), &kept) {
-            Ok(()) => Ok(format!("{text}; its old data is in {}", kept.display())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(text.into()),
-            Err(error) => Err(error),
+        let mut text = String::from(
+            "this member now belongs to a new cluster, without the data of the former one",
+        );
+        for old_data in self.repairer.old_data() {
+            let name = old_data.file_name().unwrap_or_default().to_string_lossy();
+            let kept =
+                old_data.with_file_name(format!("former-cluster-{}-{name}", now.as_millis()));
+            match self.repairer.disk.rename(&old_data, &kept) {
+                Ok(()) => text += &format!("; its old data is in {}", kept.display()),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
         }
+        Ok(text)
     }
 
     fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {
@@ -146,10 +152,11 @@ impl MemberFileWriter {
         };
         repair.finished_at = Some(now);
         let mut events = vec![Event::Repair(self.describe(repair))];
-        let old_data = self.repairer.log_dir.join(CORRUPT_DATA);
-        if let Err(error) = self.repairer.disk.remove_dir(&old_data) {
-            let text = format!("cannot delete {}: {error}", old_data.display());
-            events.push(Event::Warning(text));
+        for old_data in self.repairer.old_data() {
+            if let Err(error) = self.repairer.disk.remove_dir(&old_data) {
+                let text = format!("cannot delete {}: {error}", old_data.display());
+                events.push(Event::Warning(text));
+            }
         }
         events
     }

@@ -237,12 +237,10 @@ fn old_data_is_deleted_early_only_on_a_small_disk_after_the_demotion() {
             .repair(&old, &corruption, &remote_peers(), now)
             .is_ok()
     };
-    for (bytes, kept) in [(1 << 20, 1), (2 << 30, 0)] {
+    for (bytes, is_kept) in [(1 << 20, true), (2 << 30, false)] {
         create(bytes);
         until("the repair to succeed", is_repaired);
-        let old_data = fs::read_dir(data.join("raft/corrupt")).expect("path should exist");
-        assert_eq!(old_data.count(), kept);
-        fs::remove_dir_all(data.join("raft/corrupt")).expect("path should exist");
+        assert_eq!(data.join("raft/corrupt").exists(), is_kept);
     }
     three[1].kill();
     create(2 << 30);
