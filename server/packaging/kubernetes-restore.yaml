@@ -1,5 +1,5 @@
 # Restores one member of kubernetes.yaml from an archive into a new volume. The commands in
-# docs/how-to/install.md replace the placeholders for the pod's name and the timeline.
+# docs/how-to/install.md replace the placeholders for the member, its node and the timeline.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -19,6 +19,8 @@ spec:
   backoffLimit: 0
   template:
     spec:
+      # A volume may be bound to the node or the zone of its first pod, so the jobs must be spread.
+      nodeSelector: {kubernetes.io/hostname: NODE}
       restartPolicy: Never
       automountServiceAccountToken: false
       enableServiceLinks: false
