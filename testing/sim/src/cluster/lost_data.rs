@@ -182,7 +182,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
     }
 
-    fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
+    pub(super) fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
         Some(&self.hosts[&id].member_file.as_ref()?.written()?.members)
     }
 

@@ -62,6 +62,7 @@ mod stored;
 mod torn_change;
 mod transfers;
 mod two_directories;
+mod unreadable;
 mod voter_change;
 mod world;
 

@@ -304,6 +304,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.read_with_half_a_quorum()?;
         self.settle()?;
+        self.postpone_a_repair()?;
+        self.settle()?;
         self.hang_a_disk()?;
         self.restart_corrupted();
         self.settle()?;
