@@ -34,7 +34,9 @@ pub fn is_operator_token(api: &Api, given: [u8; 32]) -> bool {
 
 /// Returns whether the cluster requires operator tokens, as far as this replica has applied that.
 pub fn requires_token(api: &Api) -> Option<bool> {
-    lock(&api.service.state().catalog).requires_token
+    // A replica that starts with a corrupt state opens its state machine only after the repair.
+    let state = api.service.reopened.borrow().clone()?;
+    lock(&state.catalog).requires_token
 }
 
 /// Returns whether requests need no token, unless their database has one.
