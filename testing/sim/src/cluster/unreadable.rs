@@ -8,7 +8,7 @@ use little_raft::raw::RawStateMachine;
 use little_raft_node::{Corruption, NodeInput};
 
 use super::fault::Fault;
-use super::lost_data::{DataLoss, LOG_DIR};
+use super::lost_data::{DataLoss, SNAPSHOTS_DIR};
 use super::world::World;
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
@@ -36,11 +36,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         down.iter().for_each(|id| self.break_down(*id, Fault::Kill));
 
         self.log_event(format!(
-            "{id} cannot read old entries while {down:?} are down"
+            "{id} cannot read a snapshot while {down:?} are down"
         ));
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Corrupted(id, LOG_DIR.into()));
-        self.give(id, NodeInput::Unreadable(Corruption::Log(LOG_DIR.into())));
+        self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+        self.give(
+            id,
+            NodeInput::Unreadable(Corruption::State(SNAPSHOTS_DIR.into())),
+        );
         self.pass(2 * SECOND)?;
         let has_stopped = self.hosts[&id].running.is_none();
         self.ensure(!(is_needed && has_stopped), "postponed repair", || {
