@@ -294,18 +294,6 @@ fn copy_of_running_member_is_not_readmitted() {
     );
 }
 
-/// Makes replica 1 the leader, after a restart that empties its cache of entries.
-fn restart_as_leader(cluster: &mut TestCluster) {
-    cluster.stop(1);
-    cluster.start(1);
-    until("replica 1 leads", || {
-        for replica in cluster.replicas.iter().flatten() {
-            let _only_the_leader_can = outcome(replica.transfer_leadership(Some(ReplicaId(1))));
-        }
-        (cluster.at(1).status().leader == Some(ReplicaId(1))).then_some(())
-    });
-}
-
 #[test]
 fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
     let mut cluster = TestCluster::new("heal-rot");
@@ -339,15 +327,27 @@ fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
 #[test]
 fn leader_with_an_unreadable_snapshot_is_repaired_after_its_follower() {
     let mut cluster = TestCluster::new("heal-rotten-snapshot");
-    cluster.stop(3);
-    fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
-    cluster.compact(1);
-    restart_as_leader(&mut cluster);
+    until("the log is compacted", || {
+        cluster.compact(1);
+        let first = outcome(cluster.at(1).export_entries(1, 1));
+        matches!(first, Err(ReadError::Compacted { .. })).then_some(())
+    });
     cluster
         .snapshots(1)
         .iter()
         .for_each(|path| flip_a_bit(path));
-    cluster.start(3);
+    // After an election, another replica sends the snapshot, and the attempt is repeated.
+    while !cluster.has_reported("found corruption in old data") {
+        until("replica 1 leads", || {
+            let leader = Some(ReplicaId(1));
+            let _may_fail_during_an_election = outcome(cluster.at(1).transfer_leadership(leader));
+            (cluster.at(1).status().leader == leader).then_some(())
+        });
+        cluster.stop(3);
+        fs::remove_dir_all(cluster.data(3)).expect("delete should succeed");
+        cluster.start(3);
+        cluster.await_healthy(3);
+    }
     let repair = until("the repair", || cluster.at(1).status().repair);
     assert!(repair.cause.contains("snapshot"), "{repair:?}");
     (1..=3).for_each(|id| cluster.await_healthy(id));
