@@ -270,9 +270,7 @@ impl Wal {
 
     /// Persists the writes in order, with one write system call and one fsync.
     ///
-    /// When this returns, all writes are durable and readable. An empty list is allowed. If
-    /// [`Reader::verify`] has found corruption in the active segment, a new segment is started
-    /// first, which takes another write and fsync.
+    /// When this returns, all writes are durable and readable. An empty list is allowed.
     ///
     /// If the disk is full and one of the writes contains snapshot metadata that frees a segment,
     /// that metadata is stored first. The metadata remains stored even if the writes are then
