@@ -41,6 +41,7 @@ struct Probe {
     open_error: Mutex<Option<io::Error>>,
     has_no_digest: AtomicBool,
     fails_snapshots: AtomicBool,
+    has_failed_snapshot: AtomicBool,
     opened: AtomicU64,
     dropped: AtomicU64,
 }
@@ -131,6 +132,7 @@ impl RawStateMachine for Tally {
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         if self.probe.fails_snapshots.load(Ordering::SeqCst) {
+            self.probe.has_failed_snapshot.store(true, Ordering::SeqCst);
             return Err(corrupt());
         }
         Ok(self.count.to_le_bytes().to_vec())
@@ -634,16 +636,25 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
 fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
     let mut three = Three::new("other-source");
     three.compact();
-    until("the third replica leads", || {
-        for replica in &three.replicas {
-            let _only_the_leader_can = outcome(replica.transfer_leadership(Some(ReplicaId(3))));
-        }
-        (three.third().status().state == State::Leader).then_some(())
-    });
     three.probe.fails_snapshots.store(true, Ordering::SeqCst);
-    stop([three.replicas[0].clone()]);
-    fs::remove_dir_all(three.dir.0.join("1")).unwrap();
-    three.replicas[0] = three.start(1).unwrap();
+    let probe = three.probe.clone();
+    let has_failed = || probe.has_failed_snapshot.load(Ordering::SeqCst);
+    // After an election, another replica sends the snapshot, and the attempt is repeated.
+    while !has_failed() {
+        until("the third replica leads", || {
+            for replica in &three.replicas {
+                let _only_the_leader_can = outcome(replica.transfer_leadership(Some(ReplicaId(3))));
+            }
+            (three.third().status().state == State::Leader).then_some(())
+        });
+        stop([three.replicas[0].clone()]);
+        fs::remove_dir_all(three.dir.0.join("1")).unwrap();
+        three.replicas[0] = three.start(1).unwrap();
+        until("a snapshot", || {
+            let repair = three.replicas[0].status().repair;
+            (has_failed() || repair?.finished_at.is_some()).then_some(())
+        });
+    }
     // A repair before the wiped member has caught up could never complete.
     assert_eq!(three.await_repair(), "bad checksum; page 7");
     assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
