@@ -4,10 +4,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use little_raft_benches::{Addresses, Bound, Options, Product, Report, Spread};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use littleraft_benches::{Addresses, Bound, Options, Product, Report, Spread};
 use tonic::transport::Channel;
 
 /// The startup timeout, which is long enough for a server to read 20 GB.

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::StatusResponse;
-use little_raft_benches::{Addresses, Product, Server};
-use little_raft_cli::demo::client::Client;
+use littleraft_api::etcdserverpb::StatusResponse;
+use littleraft_benches::{Addresses, Product, Server};
+use littleraft_cli::demo::client::Client;
 
 use crate::relay::Relays;
 

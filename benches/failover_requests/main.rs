@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cluster::{Fault, TestCluster};
-use little_raft_benches::{Options, Product, Spread};
+use littleraft_benches::{Options, Product, Spread};
 use round::{Load, Round};
 
 /// The maximum time by which a request's latency may exceed the duration of the election.

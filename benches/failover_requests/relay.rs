@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use little_raft_benches::Addresses;
+use littleraft_benches::Addresses;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};

@@ -14,11 +14,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use common::{connect, until};
-use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{MemberAddRequest, RangeRequest, SnapshotRequest};
-use little_raft_benches::{Addresses, Bound, Options, Product, Report, Server};
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{MemberAddRequest, RangeRequest, SnapshotRequest};
+use littleraft_benches::{Addresses, Bound, Options, Product, Report, Server};
 
 const VALUE_BYTES: usize = 15_000;
 const QUOTA: &str = "--quota-backend-bytes=68719476736";

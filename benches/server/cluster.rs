@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::StatusRequest;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_benches::{Addresses, Product, Server};
+use littleraft_api::etcdserverpb::StatusRequest;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_benches::{Addresses, Product, Server};
 
 use crate::common::{connect, until};
 

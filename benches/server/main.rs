@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cluster::Cluster;
-use little_raft_benches::{Bound, Options, Report};
+use littleraft_benches::{Bound, Options, Report};
 use workload::{Load, Round, Workload};
 
 #[tokio::main]

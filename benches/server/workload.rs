@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::RangeRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::RangeRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::status::{State, Status};
-use little_raft::{Context, Replica};
-use little_raft_node::WalStorage;
-use little_raft_wal::{Disk, DiskFile, DiskLock, RealDisk};
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::status::{State, Status};
+use littleraft::{Context, Replica};
+use littleraft_node::WalStorage;
+use littleraft_wal::{Disk, DiskFile, DiskLock, RealDisk};
 use serde_json::{Value, json};
 
 use crate::figures::median;
@@ -76,7 +76,7 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
         .storage(WalStorage::on(
             disk,
             dir,
-            little_raft_wal::Options::default(),
+            littleraft_wal::Options::default(),
         ))
         .start(|| Counter(0))
         .expect("replica should start");

@@ -10,6 +10,6 @@ mod report;
 pub use child::{Counter, WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
 pub use group::{Group, Member, MemberStatus};
-pub use little_raft_launcher::{Addresses, Product, Server};
+pub use littleraft_launcher::{Addresses, Product, Server};
 pub use options::Options;
 pub use report::{Bound, Report};

@@ -13,8 +13,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::{PutRequest, WatchResponse};
-use little_raft_benches::{Bound, Options, Report};
+use littleraft_api::etcdserverpb::{PutRequest, WatchResponse};
+use littleraft_benches::{Bound, Options, Report};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Streaming;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::watch_client::WatchClient;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use little_raft_benches::{Addresses, Product, Server};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::watch_client::WatchClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use littleraft_benches::{Addresses, Product, Server};
 use tonic::Streaming;
 use tonic::codegen::tokio_stream::once;
 use tonic::transport::Channel;

@@ -5,8 +5,8 @@ use std::error::Error;
 use std::time::{Duration, SystemTime};
 
 use common::Counter;
-use little_raft::Replica;
-use little_raft_archive::{Archive, RecoveryTarget, Settings};
+use littleraft::Replica;
+use littleraft_archive::{Archive, RecoveryTarget, Settings};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;

@@ -1,5 +1,5 @@
 //! Three replicas of a counter.
-use little_raft::{Context, Replica, StateMachine};
+use littleraft::{Context, Replica, StateMachine};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Counter(u64);

@@ -11,9 +11,9 @@ use std::time::Duration;
 use std::{error, io};
 
 use common::Counter;
-use little_raft::cluster::{Codec, Inbox, Message};
-use little_raft::storage::MemoryStorage;
-use little_raft::{Cluster, Replica};
+use littleraft::cluster::{Codec, Inbox, Message};
+use littleraft::storage::MemoryStorage;
+use littleraft::{Cluster, Replica};
 
 struct Udp {
     socket: UdpSocket,

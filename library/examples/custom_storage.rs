@@ -3,14 +3,14 @@ use std::error::Error;
 use std::io::{self, Cursor};
 use std::sync::Arc;
 
-use little_raft::cluster::{Codec, MemoryCluster};
-use little_raft::error::StorageError;
-use little_raft::raw::LogId;
-use little_raft::storage::{
+use littleraft::cluster::{Codec, MemoryCluster};
+use littleraft::error::StorageError;
+use littleraft::raw::LogId;
+use littleraft::storage::{
     Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotMeta,
     SnapshotSink, SnapshotStream, Space, Storage, Write,
 };
-use little_raft::{Replica, testing};
+use littleraft::{Replica, testing};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 mod common;

@@ -4,12 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use little_raft::error::StartError;
-use little_raft::raw::{
+use littleraft::error::StartError;
+use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
-use little_raft::{Context, Replica};
-use little_raft_tools::restore::{Restoration, restore_cluster};
+use littleraft::{Context, Replica};
+use littleraft_tools::restore::{Restoration, restore_cluster};
 
 #[derive(Default)]
 struct Counter {

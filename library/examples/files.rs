@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use little_raft::raw::{Encoding, InMemory, RawStateMachine, Snapshot};
-use little_raft::{Context, Replica};
+use littleraft::raw::{Encoding, InMemory, RawStateMachine, Snapshot};
+use littleraft::{Context, Replica};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 

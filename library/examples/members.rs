@@ -4,8 +4,8 @@ mod common;
 use std::error::Error;
 
 use common::Counter;
-use little_raft::Replica;
-use little_raft::cluster::{MemberChange, ReplicaId};
+use littleraft::Replica;
+use littleraft::cluster::{MemberChange, ReplicaId};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;

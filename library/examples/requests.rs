@@ -5,9 +5,9 @@ use std::error::Error;
 use std::time::Duration;
 
 use common::Counter;
-use little_raft::Replica;
-use little_raft::error::ProposeError;
-use little_raft::request::ProposeOptions;
+use littleraft::Replica;
+use littleraft::error::ProposeError;
+use littleraft::request::ProposeOptions;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;

@@ -2,7 +2,7 @@
 mod common;
 
 use common::Counter;
-use little_raft_sim::{Chance, simulate};
+use littleraft_sim::{Chance, simulate};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let workload = |chance: &mut Chance<'_>| chance.below(10);

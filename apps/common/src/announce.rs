@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft::Replica;
-use little_raft::cluster::{Member, MemberChange};
-use little_raft::raw::RawStateMachine;
+use littleraft::Replica;
+use littleraft::cluster::{Member, MemberChange};
+use littleraft::raw::RawStateMachine;
 use tokio::time::sleep;
 
 /// The backoff between attempts to announce a port.

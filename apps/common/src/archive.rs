@@ -4,10 +4,10 @@ use std::io::stderr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::raw::RawStateMachine;
-use little_raft::{Builder, Replica};
-use little_raft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
-use little_raft_common::metrics::ARCHIVE_GAUGES;
+use littleraft::raw::RawStateMachine;
+use littleraft::{Builder, Replica};
+use littleraft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
+use littleraft_common::metrics::ARCHIVE_GAUGES;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
@@ -88,8 +88,8 @@ pub fn init_logging() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
     let lines = lines.without_time().with_target(false);
     let targets = Targets::new()
-        .with_target("little_raft", Level::WARN)
-        .with_target("little_raft_archive", Level::INFO);
+        .with_target("littleraft", Level::WARN)
+        .with_target("littleraft_archive", Level::INFO);
     // This fails only if another replica in this process has already installed the subscriber.
     let _ = tracing_subscriber::registry()
         .with(lines)

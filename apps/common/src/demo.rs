@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, io, thread};
 
-use little_raft_archive::args::WriteArgs;
+use littleraft_archive::args::WriteArgs;
 
 use crate::environment;
 

@@ -3,7 +3,7 @@
 use std::env;
 
 use clap::{Arg, Command, Parser};
-use little_raft_common::environment::{PREFIX, bind, warnings};
+use littleraft_common::environment::{PREFIX, bind, warnings};
 
 const SERVE: &str = "serve";
 const ENDPOINTS: &str = "LITTLE_RAFT_ENDPOINTS";

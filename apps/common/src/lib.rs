@@ -30,7 +30,7 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use little_raft::request::ProposeOptions;
+use littleraft::request::ProposeOptions;
 
 pub use admin::{AdminClient, AdminCommand, AdminEndpoint, AdminError, Recoverable, Target};
 pub use announce::{announce_port, announced_address};

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io::{Write, stdout};
 
-use little_raft_archive::args::KeyArgs;
+use littleraft_archive::args::KeyArgs;
 
 /// The subcommands of `archive`.
 #[derive(clap::Subcommand, Clone, Debug)]

@@ -4,12 +4,12 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::error::StartError;
-use little_raft::raw::{DurableStateMachine, RawStateMachine};
-use little_raft::{Builder, Replica};
-use little_raft_archive::Staging;
-use little_raft_archive::args::WriteArgs;
-use little_raft_common::restore::RestoreCommand;
+use littleraft::error::StartError;
+use littleraft::raw::{DurableStateMachine, RawStateMachine};
+use littleraft::{Builder, Replica};
+use littleraft_archive::Staging;
+use littleraft_archive::args::WriteArgs;
+use littleraft_common::restore::RestoreCommand;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};

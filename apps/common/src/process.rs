@@ -6,9 +6,9 @@ use std::io::{Read, stdin};
 use std::time::Duration;
 use std::{io, process, thread};
 
-use little_raft::Replica;
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
+use littleraft::Replica;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use little_raft::status::Status;
+use littleraft::status::Status;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -6,9 +6,9 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, PastState, RecoveryTarget};
+use littleraft::raw::RawStateMachine;
+use littleraft_archive::time::Utc;
+use littleraft_archive::{Archive, ArchiveError, PastState, RecoveryTarget};
 use tempfile::TempDir;
 use thiserror::Error;
 

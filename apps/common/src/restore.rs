@@ -6,9 +6,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use little_raft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use little_raft_archive::{RecoveryTarget, Staging, TimelineId, WorkDir};
-use little_raft_tools::restore::Restoration;
+use littleraft_archive::args::{AccessArgs, RecoveryTargetArgs};
+use littleraft_archive::{RecoveryTarget, Staging, TimelineId, WorkDir};
+use littleraft_tools::restore::Restoration;
 
 use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::replay::{ReplayError, ReplayedState, Restorable};

@@ -1,8 +1,8 @@
 //! A stream of a replica's status changes.
 
-use little_raft::Replica;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::Status;
+use littleraft::Replica;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::Status;
 
 /// A stream of a replica's status changes. A slow consumer misses intermediate changes and receives
 /// the latest status.

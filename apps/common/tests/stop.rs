@@ -11,7 +11,7 @@ use std::{env, io, thread};
 
 use apps_common::{ReplicaOptions, Restorable};
 use clap::Parser;
-use little_raft::{Context, StateMachine};
+use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
 /// The environment variable that passes the data directory to the child process.

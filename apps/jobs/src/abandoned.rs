@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use little_raft::Replica;
-use little_raft::status::Status;
+use littleraft::Replica;
+use littleraft::status::Status;
 use tokio::time::sleep;
 
 use crate::job::Client;

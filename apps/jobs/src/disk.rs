@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use little_raft::config::Options;
+use littleraft::config::Options;
 use tokio::time::sleep;
 
 use crate::machine::Command;

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use apps_common::{DiskSpace, Recoverable, Restorable, unix_nanos};
 use bytes::Bytes;
-use little_raft::raw::{LeaderQuery, LogId};
-use little_raft::{Context, StateMachine};
+use littleraft::raw::{LeaderQuery, LogId};
+use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

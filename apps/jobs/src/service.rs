@@ -9,8 +9,8 @@ use apps_common::{
     ArchiveHandle, DiskFull, DiskSpace, Metrics, ReplicaOptions, Restorable, propose_options,
     unix_nanos,
 };
-use little_raft::Replica;
-use little_raft::error::{ProposeError, ReadError};
+use littleraft::Replica;
+use littleraft::error::{ProposeError, ReadError};
 use thiserror::Error;
 use tokio::sync::watch;
 

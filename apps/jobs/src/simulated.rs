@@ -1,6 +1,6 @@
 //! Simulation test: all replicas must have the same jobs despite crashes and message loss.
 
-use little_raft_sim::{Chance, Simulation};
+use littleraft_sim::{Chance, Simulation};
 
 use crate::job::{Client, Schedule};
 use crate::machine::{Command, Machine};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use little_raft::raw::{RawStateMachine, Snapshot};
+use littleraft::raw::{RawStateMachine, Snapshot};
 
 use crate::job::{Client, JobState, SECOND, Schedule};
 use crate::jobs::Jobs;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
-use little_raft_wal::{Disk, DiskFile};
+use littleraft_wal::{Disk, DiskFile};
 use parquet::errors::Result;
 use parquet::file::reader::{ChunkReader, Length};
 

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
-use little_raft_wal::{Disk, DiskLock, RealDisk};
+use littleraft_wal::{Disk, DiskLock, RealDisk};
 use serde::{Deserialize, Serialize};
 
 use crate::blocks::{Checksums, ChunkFile, IsClosed, checksums, corruption_error};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
-use little_raft::Context;
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Snapshot,
 };

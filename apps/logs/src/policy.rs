@@ -6,7 +6,7 @@ use apps_common::{AdminError, Target, propose_options};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use little_raft::Replica;
+use littleraft::Replica;
 
 use crate::logs::{HOUR, Policy, PolicyChange};
 use crate::machine::{Command, Machine};

@@ -12,10 +12,10 @@ use apps_common::{
     propose_options, unix_nanos,
 };
 use axum::http::StatusCode;
-use little_raft::Replica;
-use little_raft::error::{ProposeError, ReadError, StartError};
-use little_raft::raw::{DurableStateMachine, LogId};
-use little_raft::status::Status;
+use littleraft::Replica;
+use littleraft::error::{ProposeError, ReadError, StartError};
+use littleraft::raw::{DurableStateMachine, LogId};
+use littleraft::status::Status;
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use little_raft_sim::{Chance, SimDisk, simulate_durable};
+use littleraft_sim::{Chance, SimDisk, simulate_durable};
 
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};

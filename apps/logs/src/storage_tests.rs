@@ -7,12 +7,10 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use apps_common::Restorable;
-use little_raft::Context;
-use little_raft::raw::{
-    Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot,
-};
-use little_raft_sim::SimDisk;
-use little_raft_wal::Disk;
+use littleraft::Context;
+use littleraft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_sim::SimDisk;
+use littleraft_wal::Disk;
 
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use little_raft::error::ProposeError;
+use littleraft::error::ProposeError;
 
 use crate::error::HttpError;
 use crate::line::{Batch, Streams, name};

@@ -3,7 +3,7 @@
 use std::io;
 
 use apps_common::DiskFull;
-use little_raft::error::ProposeError;
+use littleraft::error::ProposeError;
 use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;

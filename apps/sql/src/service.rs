@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, ReplicaOptions, Restorable, StatusChanges, propose_options,
 };
-use little_raft::Replica;
-use little_raft::cluster::ReplicaId;
-use little_raft::error::{ProposeError, ReadError};
+use littleraft::Replica;
+use littleraft::cluster::ReplicaId;
+use littleraft::error::{ProposeError, ReadError};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use little_raft_benches::{Group, Options, Report, Spread, WriteStats, run_replica_if_child};
+use littleraft_benches::{Group, Options, Report, Spread, WriteStats, run_replica_if_child};
 
 const CLIENTS: [u64; 3] = [1, 64, 256];
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft_benches::{Bound, Group, Options, Report, Spread, run_replica_if_child};
+use littleraft_benches::{Bound, Group, Options, Report, Spread, run_replica_if_child};
 
 const BAR_MILLIS: f64 = 700.0;
 const CRASH_BAR_MILLIS: f64 = 50.0;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft::Builder;
-use little_raft::raw::RawStateMachine;
+use littleraft::Builder;
+use littleraft::raw::RawStateMachine;
 
 use crate::archive::Archive;
 use crate::names::TimelineId;

@@ -8,7 +8,7 @@ use crate::timeline::{Branch, Origin, Timeline};
 
 impl Archive {
     /// Creates a timeline for a cluster that is about to be
-    /// [recovered](little_raft_tools::recover::recover_cluster). Its revisions start `headroom`
+    /// [recovered](littleraft_tools::recover::recover_cluster). Its revisions start `headroom`
     /// above both `revision` and the revisions of all other timelines.
     ///
     /// A cluster without revisions does not need to call this, because its

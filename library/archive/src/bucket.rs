@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
-use little_raft::cluster::Codec;
-use little_raft_tools::preserve_owner;
-use little_raft_wal::{Disk, RealDisk};
+use littleraft::cluster::Codec;
+use littleraft_tools::preserve_owner;
+use littleraft_wal::{Disk, RealDisk};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use tokio::runtime::{Builder, Handle};

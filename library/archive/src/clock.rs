@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use little_raft_core::codec_struct;
+use littleraft_core::codec_struct;
 
 use crate::time::{nanos, system_time};
 
@@ -139,7 +139,7 @@ impl WallClock {
     }
 
     /// Returns the wall-clock time that corresponds to a cluster time, such as
-    /// [`Context::time`](little_raft::Context::time), in nanoseconds since the Unix epoch.
+    /// [`Context::time`](littleraft::Context::time), in nanoseconds since the Unix epoch.
     pub fn at(&self, cluster: u64) -> SystemTime {
         system_time(self.sample_at(cluster).wall)
     }

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use little_raft::error::ReadError;
-use little_raft_tools::RecoverError;
+use littleraft::error::ReadError;
+use littleraft_tools::RecoverError;
 
 use crate::names::TimelineId;
 use crate::summary::Contents;

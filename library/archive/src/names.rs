@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use chrono::NaiveDateTime;
-use little_raft_core::{Codec, codec_struct};
+use littleraft_core::{Codec, codec_struct};
 use ring::digest::{SHA256, digest};
 
 use crate::clock::ClockSample;

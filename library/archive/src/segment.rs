@@ -1,9 +1,9 @@
 //! Segments. The log of a timeline is a chain of segments, each with about half a second of
 //! entries. A merged segment has the entries of several segments, and the end of the last one.
 
-use little_raft::raw::LogId;
-use little_raft::storage::Entry;
-use little_raft_core::codec_struct;
+use littleraft::raw::LogId;
+use littleraft::storage::Entry;
+use littleraft_core::codec_struct;
 
 use crate::clock::ClockSample;
 use crate::names::SegmentName;

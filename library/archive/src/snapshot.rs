@@ -3,8 +3,8 @@
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes};
-use little_raft::raw::{ExportedSnapshot, LogId, Snapshot};
-use little_raft_core::codec_struct;
+use littleraft::raw::{ExportedSnapshot, LogId, Snapshot};
+use littleraft_core::codec_struct;
 
 use crate::bucket::Bucket;
 use crate::names::{SegmentName, TimelineId};

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use little_raft_wal::{Disk, RealDisk};
+use littleraft_wal::{Disk, RealDisk};
 
 use crate::work_dir::WorkDir;
 
@@ -78,7 +78,7 @@ impl<'a> Staging<'a> {
                     .join("data"),
             );
         }
-        little_raft_tools::preserve_owner(self.data_dir, || {
+        littleraft_tools::preserve_owner(self.data_dir, || {
             let is_new = !self.data_dir.exists();
             RealDisk.create_dir(self.data_dir).map_err(failed)?;
             let _lock = crate::platform::lock_dir(self.data_dir).map_err(failed)?;

@@ -3,8 +3,8 @@
 
 use std::time::SystemTime;
 
-use little_raft::cluster::ReplicaId;
-use little_raft_core::{LogId, codec_struct};
+use littleraft::cluster::ReplicaId;
+use littleraft_core::{LogId, codec_struct};
 
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};

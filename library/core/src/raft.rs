@@ -34,7 +34,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// and writes. Pass [`Input::Wake`] no later than the [`deadline`](Self::deadline).
 ///
 /// ```
-/// use little_raft_core::*;
+/// use littleraft_core::*;
 ///
 /// let members = vec![Member::voter(1, "localhost:7001")];
 /// let identity =

@@ -16,7 +16,7 @@ pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
 /// An id that does not fit into 32 bits is most likely a hash, and is displayed in hexadecimal.
 ///
 /// ```
-/// # use little_raft_core::ReplicaId;
+/// # use littleraft_core::ReplicaId;
 /// assert_eq!(ReplicaId::from(12).to_string(), "12");
 /// assert_eq!(ReplicaId::from(0xfef9_d099_72e2_65e7).to_string(), "fef9d09972e265e7");
 /// ```
@@ -45,7 +45,7 @@ impl fmt::Display for ReplicaId {
 /// the more up-to-date one (Raft §5.4.1).
 ///
 /// ```
-/// # use little_raft_core::LogId;
+/// # use littleraft_core::LogId;
 /// let (longer, newer) = (LogId::new(9, 1), LogId::new(3, 2));
 /// assert!(newer > longer);
 /// assert_eq!(newer.to_string(), "3@2");

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{Entry, Now};
+use littleraft_core::{Entry, Now};
 
 use crate::APPLY_SLICE;
 

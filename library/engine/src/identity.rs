@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
-use little_raft_core::{Codec, Identity, Member};
+use littleraft_core::{Codec, Identity, Member};
 
 /// Returns the cluster id, a hash of the token and the initial members. Addresses are normalized
 /// first, so that every replica computes the same id.

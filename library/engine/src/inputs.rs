@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{Input, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Input, Message, ReplicaId, SnapshotMeta};
 
 use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;

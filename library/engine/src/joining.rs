@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{ChangeError, Member};
+use littleraft_core::{ChangeError, Member};
 
 use crate::error::MembersError;
 use crate::identity::canonical_address;

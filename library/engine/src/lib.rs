@@ -48,7 +48,7 @@ mod unavailable;
 
 use std::time::Duration;
 
-use little_raft_core::Now;
+use littleraft_core::Now;
 
 pub use crate::pending::{Abandoned, Responder, Wait};
 pub use addresses::ADDRESS_BYTES_MAX;
@@ -96,6 +96,6 @@ fn after(now: Now, duration: Duration) -> u64 {
 }
 
 /// Returns whether there is a deadline and it has passed.
-pub(crate) fn is_due(deadline: Option<u64>, now: little_raft_core::Now) -> bool {
+pub(crate) fn is_due(deadline: Option<u64>, now: littleraft_core::Now) -> bool {
     deadline.is_some_and(|deadline| deadline <= now.monotonic)
 }

@@ -1,6 +1,6 @@
 //! Group commit: persists all queued writes with a single append.
 
-use little_raft_core::{Input, Message, Write};
+use littleraft_core::{Input, Message, Write};
 
 use crate::error::StorageError;
 use crate::storage::Storage;
@@ -115,7 +115,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::sync::{Arc, Mutex};
 
-    use little_raft_core::HardState;
+    use littleraft_core::HardState;
 
     use super::*;
     use crate::storage::{Identity, LogReader, Opened, SnapshotFiles, Space};

@@ -3,7 +3,7 @@
 use std::io::{self, Cursor, Write as IoWrite};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::{Chunks, Entry, Identity, LogId, Restored, SnapshotMeta, Write};
+use littleraft_core::{Chunks, Entry, Identity, LogId, Restored, SnapshotMeta, Write};
 
 use crate::error::StorageError;
 use crate::storage::{
@@ -22,7 +22,7 @@ pub struct MemoryStorage {
 #[derive(Default)]
 struct Disk {
     identity: Option<Identity>,
-    hard_state: little_raft_core::HardState,
+    hard_state: littleraft_core::HardState,
     base: SnapshotMeta,
     /// The log. Entries at or before the base are ignored.
     entries: Chunks,

@@ -1,6 +1,6 @@
 //! The outputs of an engine.
 
-use little_raft_core::{Message, RaftEvent};
+use littleraft_core::{Message, RaftEvent};
 
 use crate::error::StopReason;
 use crate::event::Event;

@@ -7,11 +7,11 @@ use crate::session::RequestId;
 /// The timeout, term and session of a proposal, for `Replica::propose_with`.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/counter.rs"));
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use std::time::Duration;
-/// # use little_raft::error::ProposeError;
-/// # use little_raft::request::ProposeOptions;
+/// # use littleraft::error::ProposeError;
+/// # use littleraft::request::ProposeOptions;
 /// # let replica = leader()?;
 /// let options = ProposeOptions::new().timeout(Duration::from_secs(30));
 /// assert_eq!(replica.propose_with(1, options).wait()?.response, 1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft_core::{LeaderQuery, LogId, ReplicaId};
+use littleraft_core::{LeaderQuery, LogId, ReplicaId};
 
 use crate::context::Context;
 use crate::encoding::Encoding;
@@ -18,8 +18,8 @@ use crate::encoding::Encoding;
 /// ```
 /// use std::io::{self, Read};
 ///
-/// use little_raft::Context;
-/// use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+/// use littleraft::Context;
+/// use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 ///
 /// /// Concatenates its commands.
 /// #[derive(Default)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use little_raft_core::codec_struct;
+use littleraft_core::codec_struct;
 
 /// Gives commands unique keys, so that they are applied exactly once despite retries (Raft §8).
 ///
@@ -19,10 +19,10 @@ use little_raft_core::codec_struct;
 /// discards the oldest ones, but still detects their retries.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/counter.rs"));
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # use little_raft::error::ProposeError;
-/// # use little_raft::request::ProposeOptions;
+/// # use littleraft::error::ProposeError;
+/// # use littleraft::request::ProposeOptions;
 /// # let replica = leader()?;
 /// let mut session = replica.register_session().wait()?;
 /// let request_id = session.next_request_id();

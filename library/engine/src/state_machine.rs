@@ -4,7 +4,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use little_raft_core::LeaderQuery;
+use littleraft_core::LeaderQuery;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// log. Only [`apply`](Self::apply) is required:
 ///
 /// ```
-/// use little_raft::{Context, StateMachine};
+/// use littleraft::{Context, StateMachine};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Default, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// ```
     /// # use std::collections::BTreeMap;
     /// # use std::time::{Duration, SystemTime};
-    /// # use little_raft::{Context, StateMachine};
+    /// # use littleraft::{Context, StateMachine};
     /// /// Leases that expire after ten seconds.
     /// #[derive(Default, serde::Serialize, serde::Deserialize)]
     /// struct Leases(BTreeMap<String, SystemTime>);

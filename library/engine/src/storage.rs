@@ -3,8 +3,8 @@
 use std::io::{self, Read, Seek, Write as _};
 use std::sync::Arc;
 
-use little_raft_core::LogId;
-pub use little_raft_core::{Entry, EntryKind, HardState, Identity, Restored, SnapshotMeta, Write};
+use littleraft_core::LogId;
+pub use littleraft_core::{Entry, EntryKind, HardState, Identity, Restored, SnapshotMeta, Write};
 
 use crate::error::StorageError;
 

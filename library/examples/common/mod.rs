@@ -1,5 +1,5 @@
 //! The state machine of `counter.rs`, shared by the other examples.
-use little_raft::{Context, StateMachine};
+use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]

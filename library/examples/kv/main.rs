@@ -21,8 +21,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
-use little_raft::Replica;
-use little_raft::cluster::MemberChange;
+use littleraft::Replica;
+use littleraft::cluster::MemberChange;
 use tokio::sync::watch;
 
 use self::store::Store;

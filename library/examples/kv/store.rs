@@ -3,8 +3,8 @@
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
-use little_raft::Context;
-use little_raft::raw::{self, Durable, Encoding, LibraryState, LogId};
+use littleraft::Context;
+use littleraft::raw::{self, Durable, Encoding, LibraryState, LogId};
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
 };

@@ -11,8 +11,8 @@ use axum::http::{Request, StatusCode};
 use axum::routing::post;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
-use little_raft::Cluster;
-use little_raft::cluster::{Codec, Inbox, Message, MessageClass, Reply};
+use littleraft::Cluster;
+use littleraft::cluster::{Codec, Inbox, Message, MessageClass, Reply};
 use tokio::sync::{mpsc, watch};
 
 const MESSAGE_BYTES: usize = 2 << 20;

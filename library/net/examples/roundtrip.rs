@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft_core::message::{Body, Forward};
-use little_raft_core::{Message, Proposal, ReplicaId};
-use little_raft_net::{Handler, Options, Tcp};
+use littleraft_core::message::{Body, Forward};
+use littleraft_core::{Message, Proposal, ReplicaId};
+use littleraft_net::{Handler, Options, Tcp};
 
 const ROUNDS: usize = 21;
 const TRIPS: u32 = 2000;

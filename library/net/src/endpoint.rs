@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
-use little_raft_core::Message;
-use little_raft_core::message::Body;
+use littleraft_core::Message;
+use littleraft_core::message::Body;
 
 use crate::acceptor;
 use crate::inbound::Inbound;

@@ -1,6 +1,6 @@
 use std::{fmt, io};
 
-use little_raft_core::DecodeError;
+use littleraft_core::DecodeError;
 
 /// An error returned when an endpoint cannot listen on an address.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
-use little_raft_core::{Codec, Message};
+use littleraft_core::{Codec, Message};
 
 use crate::{Options, Reason};
 

@@ -4,8 +4,8 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use little_raft_core::Message;
-use little_raft_core::message::MessageClass;
+use littleraft_core::Message;
+use littleraft_core::message::MessageClass;
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{

@@ -2,7 +2,7 @@
 //! specifies their format.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft_core::message::MessageClass;
+use littleraft_core::message::MessageClass;
 
 use crate::Reason;
 

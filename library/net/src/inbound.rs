@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use little_raft_core::message::MessageClass;
+use littleraft_core::message::MessageClass;
 
 use crate::hello::EndpointId;
 use crate::shared::lock;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
-use little_raft_core::message::MessageClass;
+use littleraft_core::message::MessageClass;
 
 use crate::stream::Stream;
 use crate::tls::Session;

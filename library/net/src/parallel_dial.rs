@@ -10,7 +10,7 @@ use std::mem;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use little_raft_core::Backoff;
+use littleraft_core::Backoff;
 
 use crate::Reason;
 use crate::attempt::{Attempt, HandshakeError};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::{io, thread};
 
-use little_raft_core::message::MessageClass;
+use littleraft_core::message::MessageClass;
 
 use crate::link::Link;
 use crate::shared::{Shared, lock};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use little_raft_core::{Codec, Message};
+use littleraft_core::{Codec, Message};
 
 use crate::frame::{self, End, Frames};
 use crate::handshakes::Handshake;

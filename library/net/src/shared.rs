@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::Message;
+use littleraft_core::Message;
 
 use crate::hello::EndpointId;
 use crate::inbound::Inbound;

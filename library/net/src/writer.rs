@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use little_raft_core::Backoff;
-use little_raft_core::message::MessageClass;
+use littleraft_core::Backoff;
+use littleraft_core::message::MessageClass;
 use rustix::event::PollFlags;
 
 use crate::dial::dial;

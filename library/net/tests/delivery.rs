@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::*;
-use little_raft_core::Message;
-use little_raft_net::{BindError, Handler, Options, Tcp};
+use littleraft_core::Message;
+use littleraft_net::{BindError, Handler, Options, Tcp};
 
 #[test]
 fn message_and_reply_are_delivered() {
@@ -92,7 +92,7 @@ fn full_queue_drops_appends_and_reports_peer() {
     // A peer that completes the handshake and then stops reading, because its handler blocks.
     struct Stuck(std::sync::Mutex<()>);
     impl Handler for Stuck {
-        fn deliver(&self, _: little_raft_core::Message) {
+        fn deliver(&self, _: littleraft_core::Message) {
             drop(self.0.lock());
         }
         fn unreachable(&self, _: &str, _: &std::io::Error) {}

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use common::*;
-use little_raft_net::Options;
+use littleraft_net::Options;
 
 /// Returns two endpoints. The second one's address is a proxy that forwards 100 KiB/s. Incrementing
 /// the returned epoch makes the proxy discard the data of all existing connections.

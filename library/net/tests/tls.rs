@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use bytes::Bytes;
-use little_raft_net::{Caller, Options, Tls};
+use littleraft_net::{Caller, Options, Tls};
 
 use authority::{Authority, Issued, Side};
 use common::*;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use common::*;
-use little_raft_core::Codec;
-use little_raft_net::{Caller, ConnectionPool, Options, WIRE_VERSION};
+use littleraft_core::Codec;
+use littleraft_net::{Caller, ConnectionPool, Options, WIRE_VERSION};
 
 /// Returns short timeouts. Only tests of these timeouts use them, because they can also end a valid
 /// handshake on a loaded host.

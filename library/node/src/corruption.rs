@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use little_raft_engine::error::{StartError, StopReason, StorageError};
+use littleraft_engine::error::{StartError, StopReason, StorageError};
 
 /// Corruption that a member has found, with its description.
 #[derive(Clone, Debug, PartialEq, Eq)]

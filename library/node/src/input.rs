@@ -1,8 +1,8 @@
 //! The inputs of a running node.
 
-use little_raft_engine::error::StopReason;
-use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, Scheduler};
+use littleraft_engine::error::StopReason;
+use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::{EngineInput, Scheduler};
 
 use crate::corruption::Corruption;
 use crate::jobs::Job;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::Backoff;
+use littleraft_core::Backoff;
 
 /// The delay before a job that is incomplete runs again. It doubles up to the job's limit.
 const RETRY_MIN: Duration = Duration::from_millis(100);

@@ -17,13 +17,13 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Backoff, Config, Now};
-use little_raft_engine::error::{StartError, StopReason, StorageError};
-use little_raft_engine::event::Event;
-use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::storage::Storage;
-use little_raft_engine::{Engine, StartingReplica, Workers};
-use little_raft_wal::CorruptDirectory;
+use littleraft_core::{Backoff, Config, Now};
+use littleraft_engine::error::{StartError, StopReason, StorageError};
+use littleraft_engine::event::Event;
+use littleraft_engine::raw::{Kind, RawStateMachine};
+use littleraft_engine::storage::Storage;
+use littleraft_engine::{Engine, StartingReplica, Workers};
+use littleraft_wal::CorruptDirectory;
 
 use crate::bootstrap::{Bootstrap, Directory, Stored};
 use crate::corruption::Corruption;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{InstanceId, LogId, Member, Membership, ReplicaId, codec_struct};
+use littleraft_core::{InstanceId, LogId, Member, Membership, ReplicaId, codec_struct};
 
 use crate::status::Status;
 

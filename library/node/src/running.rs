@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Input, InstanceId, Now};
-use little_raft_engine::error::StopReason;
-use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Engine, EngineInput, EngineOutputs, FileWork, Scheduler};
+use littleraft_core::{Input, InstanceId, Now};
+use littleraft_engine::error::StopReason;
+use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::{Engine, EngineInput, EngineOutputs, FileWork, Scheduler};
 
 use crate::bootstrap::ForeignPeers;
 use crate::corruption::Corruption;

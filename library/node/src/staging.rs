@@ -14,11 +14,11 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use little_raft_core::{Codec, LogId, SnapshotMeta};
-use little_raft_engine::error::StorageError;
-use little_raft_engine::raw::{Kind, RawStateMachine, Stager};
-use little_raft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
-use little_raft_engine::{FullSnapshot, read_with};
+use littleraft_core::{Codec, LogId, SnapshotMeta};
+use littleraft_engine::error::StorageError;
+use littleraft_engine::raw::{Kind, RawStateMachine, Stager};
+use littleraft_engine::storage::{self, SnapshotFiles, SnapshotSink, SnapshotStream};
+use littleraft_engine::{FullSnapshot, read_with};
 
 /// The maximum number of chunks queued for the stager. The sender blocks at this limit.
 const CHUNKS_MAX: usize = 32;

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use little_raft::error::StorageError;
-use little_raft_core::{LogId, ReplicaId};
+use littleraft::error::StorageError;
+use littleraft_core::{LogId, ReplicaId};
 use thiserror::Error;
 
 /// An error returned by an inspection, a quorum-loss recovery or a restore.
@@ -82,21 +82,19 @@ pub enum RecoverError {
     Storage(#[from] StorageError),
 }
 
-impl From<little_raft_wal::OpenError> for RecoverError {
-    fn from(error: little_raft_wal::OpenError) -> Self {
+impl From<littleraft_wal::OpenError> for RecoverError {
+    fn from(error: littleraft_wal::OpenError) -> Self {
         match error {
-            little_raft_wal::OpenError::Corrupt(corruption) => {
-                Self::Corrupt(corruption.to_string())
-            }
+            littleraft_wal::OpenError::Corrupt(corruption) => Self::Corrupt(corruption.to_string()),
             other => Self::Storage(StorageError::fatal(other)),
         }
     }
 }
 
-impl From<little_raft_wal::SnapshotError> for RecoverError {
-    fn from(error: little_raft_wal::SnapshotError) -> Self {
+impl From<littleraft_wal::SnapshotError> for RecoverError {
+    fn from(error: littleraft_wal::SnapshotError) -> Self {
         Self::Storage(match error {
-            little_raft_wal::SnapshotError::Unusable { .. } => {
+            littleraft_wal::SnapshotError::Unusable { .. } => {
                 StorageError::Corrupt(error.to_string().into())
             }
             other => StorageError::fatal(other),

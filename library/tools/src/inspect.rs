@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use little_raft::error::{StartError, StorageError};
-use little_raft::storage::{Identity, Storage};
-use little_raft_node::{Repairer, WalStorage};
-use little_raft_wal::{CorruptDirectory, RealDisk};
+use littleraft::error::{StartError, StorageError};
+use littleraft::storage::{Identity, Storage};
+use littleraft_node::{Repairer, WalStorage};
+use littleraft_wal::{CorruptDirectory, RealDisk};
 
 use crate::RecoverError;
 
@@ -18,7 +18,7 @@ pub fn identity(data_dir: &Path) -> Result<Option<Identity>, StorageError> {
 }
 
 /// Returns the identity in the member file, which outlives the log. `member_dir` is `data_dir`,
-/// unless the replica has a custom [layout](little_raft::Builder::layout).
+/// unless the replica has a custom [layout](littleraft::Builder::layout).
 ///
 /// # Errors
 /// Fails if the member file shows that the volume is not mounted.

@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{
+use littleraft_core::{
     Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Role,
     SnapshotMeta, Vote, Write,
 };
-use little_raft_engine::newest_membership;
-use little_raft_node::clock::now;
-use little_raft_node::random;
-use little_raft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
+use littleraft_engine::newest_membership;
+use littleraft_node::clock::now;
+use littleraft_node::random;
+use littleraft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
 
 use crate::error::RecoverError;
 
@@ -42,7 +42,7 @@ impl Recovery {
         }
     }
 
-    /// Sets the [durable position](little_raft::raw::DurableStateMachine::last_persisted) of a
+    /// Sets the [durable position](littleraft::raw::DurableStateMachine::last_persisted) of a
     /// durable state machine. The recovery is rejected if the replica could not start with its
     /// state machine at that position.
     pub fn machine_at(mut self, position: LogId) -> Self {
@@ -131,7 +131,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// no effect if the directory has already been recovered and the replica is still the only voter.
 ///
 /// ```
-/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../little-raft/doc/three.rs"));
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/three.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let base = std::env::temp_dir().join(format!("recover-{}", std::process::id()));
 /// # let _of_a_run_that_failed = std::fs::remove_dir_all(&base);
@@ -145,7 +145,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// # replicas[1].propose(3).wait()?;
 /// # for replica in replicas { replica.stop().wait()?; }
 /// // Replicas 1 and 3 are permanently lost. Replica 2 is stopped, and its data is in `dir`.
-/// use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
+/// use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 ///
 /// let survivor = inspect_cluster(&dir)?;
 /// println!("its log ends at {}", survivor.last);
@@ -226,7 +226,7 @@ pub fn recover_cluster_in(
 struct LockedDirectory {
     env: RecoveryEnv,
     dir: PathBuf,
-    log: little_raft_wal::OfflineWal,
+    log: littleraft_wal::OfflineWal,
     restored: Restored,
     /// A received snapshot that is ahead of the log, because the replica crashed before installing
     /// it. The replica would install this snapshot at its next startup.
@@ -237,7 +237,7 @@ struct LockedDirectory {
 impl LockedDirectory {
     fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
         let (dir, disk) = (dir.to_path_buf(), env.disk.clone());
-        let read = little_raft_wal::OfflineWal::read(disk, &dir, Options::default())?;
+        let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
         let Some(log) = read else {
             return Err(RecoverError::NoReplica { dir });
         };

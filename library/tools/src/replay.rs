@@ -2,9 +2,9 @@
 
 use std::io::{self, Cursor, Read};
 
-use little_raft_core::{Entry, EntryKind, LogId, SnapshotMeta};
-use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_engine::{ApplierConfig, Replicated, Sessions, read_with};
+use littleraft_core::{Entry, EntryKind, LogId, SnapshotMeta};
+use littleraft_engine::raw::{Kind, RawStateMachine};
+use littleraft_engine::{ApplierConfig, Replicated, Sessions, read_with};
 
 /// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
 /// and timers behave identically.
@@ -14,7 +14,7 @@ pub struct Replay<M> {
 
 impl<M: RawStateMachine> Replay<M> {
     /// Restores a new state machine from the [exported
-    /// snapshot](little_raft::raw::ExportedSnapshot) at `position`.
+    /// snapshot](littleraft::raw::ExportedSnapshot) at `position`.
     ///
     /// # Errors
     ///
@@ -88,7 +88,7 @@ impl<M: RawStateMachine> Replay<M> {
         applied.map(drop).map_err(io::Error::other)
     }
 
-    /// Calls [`commit`](little_raft::raw::DurableStateMachine::commit) on a durable state machine.
+    /// Calls [`commit`](littleraft::raw::DurableStateMachine::commit) on a durable state machine.
     /// Call it periodically, and after the last entry.
     ///
     /// # Errors

@@ -9,16 +9,16 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use little_raft_core::{
+use littleraft_core::{
     Codec, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Write,
 };
-use little_raft_engine::error::StorageError;
-use little_raft_engine::identity::{cluster_id, token_hash};
-use little_raft_engine::raw::{LibraryState, RawStateMachine};
-use little_raft_engine::storage::{Identity, Storage, save};
-use little_raft_engine::{FullSnapshot, Sessions, library_state};
-use little_raft_node::{WalStorage, staged};
-use little_raft_wal::{OfflineWal, Options, Rewrite};
+use littleraft_engine::error::StorageError;
+use littleraft_engine::identity::{cluster_id, token_hash};
+use littleraft_engine::raw::{LibraryState, RawStateMachine};
+use littleraft_engine::storage::{Identity, Storage, save};
+use littleraft_engine::{FullSnapshot, Sessions, library_state};
+use littleraft_node::{WalStorage, staged};
+use littleraft_wal::{OfflineWal, Options, Rewrite};
 
 use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
@@ -65,7 +65,7 @@ impl Restoration {
         }
     }
 
-    /// Sets the [token](little_raft::config::BootstrapOptions::token) that the replica will be
+    /// Sets the [token](littleraft::config::BootstrapOptions::token) that the replica will be
     /// started with. To restore the same backup with the same members again, use a different token.
     pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();
@@ -114,7 +114,7 @@ impl Restoration {
 
     /// Returns the position and library state that the state machine must store before its replica
     /// starts, as if they had been passed to
-    /// [`commit`](little_raft::raw::DurableStateMachine::commit).
+    /// [`commit`](littleraft::raw::DurableStateMachine::commit).
     pub fn machine_at(&self) -> (LogId, LibraryState) {
         (self.begin, library_state(&self.base(), &self.sessions()))
     }
@@ -192,9 +192,9 @@ fn hard_state(committed: LogId) -> HardState {
 /// cluster, and members that were restored from a different backup.
 ///
 /// ```
-/// use little_raft_tools::restore::{Restoration, restore_cluster};
+/// use littleraft_tools::restore::{Restoration, restore_cluster};
 ///
-/// # fn main() -> Result<(), little_raft_tools::RecoverError> {
+/// # fn main() -> Result<(), littleraft_tools::RecoverError> {
 /// # let dir = std::env::temp_dir().join(format!("little-raft-restored-{}", std::process::id()));
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let restoration = Restoration::new(1, members, "9f86d081"); // the backup's checksum
@@ -237,7 +237,7 @@ impl<M: RawStateMachine> Replay<M> {
     /// [`position`](Self::position).
     ///
     /// `new` is the empty state machine that the replica will be started with. If it has a
-    /// [stager](little_raft::raw::DurableStateMachine::stager), the stager receives the data.
+    /// [stager](littleraft::raw::DurableStateMachine::stager), the stager receives the data.
     ///
     /// # Errors
     ///

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::{Entry, EntryKind, HardState, LogId, Member, ReplicaId, Write};
-use little_raft_wal::{Bootstrap, Options, RealDisk, Wal, fresh_directory_id};
+use littleraft_core::{Entry, EntryKind, HardState, LogId, Member, ReplicaId, Write};
+use littleraft_wal::{Bootstrap, Options, RealDisk, Wal, fresh_directory_id};
 
 const PAYLOAD_BYTES: usize = 256;
 const BATCH_BYTES: usize = 376;

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use little_raft_core::{HardState, Identity, LogId};
+use littleraft_core::{HardState, Identity, LogId};
 
 use crate::crash_recovery::readable_part;
 use crate::directory::lock;

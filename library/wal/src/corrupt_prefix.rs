@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::BytesMut;
-use little_raft_core::{SnapshotMeta, Write};
+use littleraft_core::{SnapshotMeta, Write};
 
 use crate::crash_recovery::intact_suffix;
 use crate::directory::{check_unlisted, lock, make_first_segment};

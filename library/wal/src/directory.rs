@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::Identity;
+use littleraft_core::Identity;
 
 use crate::Options;
 use crate::crash_recovery::read_header;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft_core::ReplicaId;
+use littleraft_core::ReplicaId;
 
 /// A location in a file where synced data is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft_core::{Codec, Identity, Member, ReplicaId};
+use littleraft_core::{Codec, Identity, Member, ReplicaId};
 
 use crate::FORMAT_VERSION;
 use crate::disk::Disk;

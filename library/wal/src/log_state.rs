@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Entry, EntryKind, HardState, LogId, SnapshotMeta, Write};
+use littleraft_core::{Entry, EntryKind, HardState, LogId, SnapshotMeta, Write};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl LogState {
     /// Returns the term of the entry at `index`, or `None` if the index is outside the log. The
     /// index may be that of the snapshot's last entry.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
-        little_raft_core::term_at(self.base.position, &self.terms, self.last, index)
+        littleraft_core::term_at(self.base.position, &self.terms, self.last, index)
     }
 
     /// Moves the start of the log to the snapshot `base`. If the log contains the snapshot's last

@@ -3,7 +3,7 @@
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
-use little_raft_core::Entry;
+use littleraft_core::Entry;
 
 use crate::error::{Corruption, OpenError, ReadError};
 use crate::log_state::{LogState, Run};

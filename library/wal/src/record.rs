@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft_core::{Codec, DecodeError, Entry, HardState, SnapshotMeta, Write};
+use littleraft_core::{Codec, DecodeError, Entry, HardState, SnapshotMeta, Write};
 
 use crate::log_state::{LogState, Run, Span};
 

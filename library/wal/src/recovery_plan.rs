@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use little_raft_core::{Codec, DecodeError, Identity, Member, ReplicaId, Write};
+use littleraft_core::{Codec, DecodeError, Identity, Member, ReplicaId, Write};
 
 use crate::disk::Disk;
 use crate::error::{AppendError, Corruption, OpenError};

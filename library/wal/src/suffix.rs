@@ -4,7 +4,7 @@
 //! The records from a write of one entry onward therefore determine the vote and all later entries,
 //! whatever the earlier records contained.
 
-use little_raft_core::{Entry, HardState};
+use littleraft_core::{Entry, HardState};
 
 use crate::record::Record;
 

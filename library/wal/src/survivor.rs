@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Identity, Member, Restored, Write};
+use littleraft_core::{Identity, Member, Restored, Write};
 
 use crate::crash_recovery::{Torn, recover};
 use crate::directory::{lock, make_durable};

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::{Identity, Restored, Write};
+use littleraft_core::{Identity, Restored, Write};
 
 use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
 use crate::directory::{create, lock, make_durable};
@@ -38,7 +38,7 @@ pub struct Options {
     /// The size limit for the newest entries that are returned in [`RecoveredLog`], measured by
     /// [`Entry::bytes`]. The last entry is always included.
     ///
-    /// [`Entry::bytes`]: little_raft_core::Entry::bytes
+    /// [`Entry::bytes`]: littleraft_core::Entry::bytes
     pub tail_bytes: usize,
 }
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use little_raft_core::{HardState, ReplicaId, Vote, Write};
-use little_raft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
+use littleraft_core::{HardState, ReplicaId, Vote, Write};
+use littleraft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
 
 /// A directory that is removed when the test ends.
 struct Scratch(PathBuf);
@@ -38,7 +38,7 @@ fn bootstrap() -> Bootstrap {
     }
 }
 
-fn open(dir: &Path) -> Result<(Wal, little_raft_wal::RecoveredLog), OpenError> {
+fn open(dir: &Path) -> Result<(Wal, littleraft_wal::RecoveredLog), OpenError> {
     Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap())
 }
 

@@ -80,7 +80,7 @@ fn generate_commands(into: &Path) {
     let api = |package| {
         (
             format!(".{package}"),
-            format!("::little_raft_api::{package}"),
+            format!("::littleraft_api::{package}"),
         )
     };
     let packages = ["etcdserverpb", "authpb", "mvccpb"].map(api);

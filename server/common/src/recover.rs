@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use little_raft::cluster::Member;
-use little_raft::raw::LogId;
-use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
-use little_raft_tools::recover::Survivor;
+use littleraft::cluster::Member;
+use littleraft::raw::LogId;
+use littleraft_archive::time::Utc;
+use littleraft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
+use littleraft_tools::recover::Survivor;
 
 /// Describes the log and the membership of the stopped replica in `dir`.
 pub fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::SystemTime;
 use std::{env, fs};
 
-use little_raft_archive::args::WriteArgs;
+use littleraft_archive::args::WriteArgs;
 
 /// A command that restores the newest archived state into one member's data directory. Its paths
 /// are absolute, so that it works in any working directory.

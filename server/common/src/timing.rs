@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft::config::Timing;
+use littleraft::config::Timing;
 
 /// Validates cluster-wide timing with the same rules as the server's flags.
 ///

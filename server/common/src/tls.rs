@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use little_raft_net::trust::pem::{FileError, certificates, key, revoked};
-use little_raft_net::trust::{Condition, Trust, unsupported_hint};
+use littleraft_net::trust::pem::{FileError, certificates, key, revoked};
+use littleraft_net::trust::{Condition, Trust, unsupported_hint};
 use rustls::crypto::CryptoProvider;
 use rustls::server::VerifierBuilderError;
 use rustls::{Error, ServerConfig};

@@ -6,9 +6,9 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use little_raft::storage::Identity;
-use little_raft_tools::inspect;
-use little_raft_wal::{Disk, RealDisk};
+use littleraft::storage::Identity;
+use littleraft_tools::inspect;
+use littleraft_wal::{Disk, RealDisk};
 use rustix::io::Errno;
 
 const WITNESS_MARKER: &str = "This directory is a witness's: little-raft serve --witness\n";

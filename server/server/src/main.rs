@@ -8,12 +8,12 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use little_raft_cli::client::{self, ClientCommand, ClientError, Connection};
-use little_raft_cli::demo::{self, DemoArgs, DemoError};
-use little_raft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
-use little_raft_server::config::{ServeArgs, environment, go_flags};
-use little_raft_server::recover::{self, RecoverArgs, RecoverError};
-use little_raft_server::serve::{self, ServeError};
+use littleraft_cli::client::{self, ClientCommand, ClientError, Connection};
+use littleraft_cli::demo::{self, DemoArgs, DemoError};
+use littleraft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
+use littleraft_server::config::{ServeArgs, environment, go_flags};
+use littleraft_server::recover::{self, RecoverArgs, RecoverError};
+use littleraft_server::serve::{self, ServeError};
 use mimalloc::MiMalloc;
 
 use manual::{CompletionArgs, ManualArgs};

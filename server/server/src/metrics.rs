@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use little_raft::cluster::{ReplicaId, Role};
-use little_raft::status::{Event, RaftEvent, State, Status};
-use little_raft_api::ETCD_VERSION;
-use little_raft_common::metrics::{Registrar, ReplicaMetrics, signed};
+use littleraft::cluster::{ReplicaId, Role};
+use littleraft::status::{Event, RaftEvent, State, Status};
+use littleraft_api::ETCD_VERSION;
+use littleraft_common::metrics::{Registrar, ReplicaMetrics, signed};
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
@@ -255,7 +255,7 @@ impl Metrics {
     }
 
     /// Updates the archive metrics.
-    pub fn set_archive(&self, status: &little_raft_archive::Status) {
+    pub fn set_archive(&self, status: &littleraft_archive::Status) {
         self.replica.set_archive(status);
     }
 

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use little_raft::raw::{DurableStateMachine, LogId};
-use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{ArchiveError, Branch, Staging};
-use little_raft_cli::progress;
-use little_raft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
-use little_raft_tools::preserve_owner;
-use little_raft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
+use littleraft::raw::{DurableStateMachine, LogId};
+use littleraft_archive::args::KeyArgs;
+use littleraft_archive::{ArchiveError, Branch, Staging};
+use littleraft_cli::progress;
+use littleraft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
+use littleraft_tools::preserve_owner;
+use littleraft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
 use crate::data_dir::{log_dir, store_file};
@@ -50,7 +50,7 @@ pub struct RecoverArgs {
 pub enum RecoverError {
     /// The member cannot be recovered.
     #[error(transparent)]
-    Cluster(#[from] little_raft_tools::RecoverError),
+    Cluster(#[from] littleraft_tools::RecoverError),
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -66,7 +66,7 @@ impl RecoverError {
     /// Returns the exit code: 3 for corrupt data and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Cluster(little_raft_tools::RecoverError::Corrupt(_))
+            Self::Cluster(littleraft_tools::RecoverError::Corrupt(_))
             | Self::Store(StoreError::Corrupt { .. }) => ExitCode::from(3),
             _ => ExitCode::from(1),
         }
@@ -96,7 +96,7 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     out.write_all(compare_with_archive(&survivor, archive.as_ref(), restore)?.as_bytes())?;
     let replica = survivor.replica;
     if survivor.membership.is_witness(replica) {
-        return Err(little_raft_tools::RecoverError::Witness { replica, dir: log }.into());
+        return Err(littleraft_tools::RecoverError::Witness { replica, dir: log }.into());
     }
     let file = store_file(&args.data_dir);
     let salvage = (args.salvage && file.exists())

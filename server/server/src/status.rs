@@ -1,6 +1,6 @@
 //! Converts errors to gRPC statuses. etcd clients match on both the codes and the messages.
 
-use little_raft::error::{ChangeError, MembersError};
+use littleraft::error::{ChangeError, MembersError};
 use tonic::{Code, Status};
 
 use crate::store::{AuthRejection, Rejection, ShrinkError};

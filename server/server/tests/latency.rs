@@ -10,8 +10,8 @@ mod sorting;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -98,7 +98,7 @@ async fn longest_waits(server: Server) -> [Duration; 2] {
 #[test]
 fn hanging_collector_does_not_delay_shutdown() {
     block_on(async {
-        let address = little_raft_launcher::free_address();
+        let address = littleraft_launcher::free_address();
         let silent = tokio::net::TcpListener::bind(address).await;
         let silent = silent.expect("port should be free");
         let mut server = Server::ours_with(&[

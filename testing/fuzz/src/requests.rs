@@ -3,13 +3,13 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::TargetUnion;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::TargetUnion;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use little_raft_server::command::command::Kind;
-use little_raft_server::command::{MemberAttributes, RaiseRevision};
+use littleraft_server::command::command::Kind;
+use littleraft_server::command::{MemberAttributes, RaiseRevision};
 
 use crate::values::{list, number, payload};
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
     InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
     Stamp, VoteKind,
 };
-use little_raft_core::{
+use littleraft_core::{
     Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, LogId, Member, Membership,
     Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing, Vote,
 };

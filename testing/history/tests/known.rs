@@ -2,7 +2,7 @@
 
 mod text;
 
-use little_raft_history::check;
+use littleraft_history::check;
 use text::parse;
 
 /// The columns are the client, the invocation time, the completion time (`?` if unknown), the

@@ -1,6 +1,6 @@
 //! Compares the checker with a brute-force oracle on thousands of small histories.
 
-use little_raft_history::{Call, Held, Operation, check};
+use littleraft_history::{Call, Held, Operation, check};
 
 const HISTORIES: u64 = 50_000;
 

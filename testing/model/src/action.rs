@@ -1,6 +1,6 @@
 //! The events that lead from one state to the next.
 
-use little_raft_core::ReplicaId;
+use littleraft_core::ReplicaId;
 
 use crate::envelope::Envelope;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Parser;
-use little_raft_model::{Bounds, Cluster, Setting};
+use littleraft_model::{Bounds, Cluster, Setting};
 
 /// Explores every state that three replicas can reach within the given bounds.
 #[derive(Debug, Parser)]

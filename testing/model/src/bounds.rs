@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use little_raft_core::{Change, InstanceId, Leases, Member, Membership, ReplicaId, Role, Timing};
+use littleraft_core::{Change, InstanceId, Leases, Member, Membership, ReplicaId, Role, Timing};
 
 use crate::replica::SharedConfig;
 

@@ -1,6 +1,6 @@
 //! The simulated disk of a replica: the state that survives a crash.
 
-use little_raft_core::{
+use littleraft_core::{
     Entry, EntryKind, HardState, LogId, Membership, Restored, SnapshotMeta, Write,
 };
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use little_raft_core::message::Body;
-use little_raft_core::{Message, ReplicaId};
+use littleraft_core::message::Body;
+use littleraft_core::{Message, ReplicaId};
 
 use crate::replica::host_of;
 

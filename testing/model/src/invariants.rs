@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, SnapshotMeta, State};
+use littleraft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, SnapshotMeta, State};
 
 use crate::disk::Disk;
 use crate::machine::Machine;

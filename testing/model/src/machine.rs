@@ -4,8 +4,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
-use little_raft_core::message::{Content, InstallSnapshot};
-use little_raft_core::{Entry, Membership, SnapshotMeta};
+use littleraft_core::message::{Content, InstallSnapshot};
+use littleraft_core::{Entry, Membership, SnapshotMeta};
 
 /// The state machine, which also serves as its own snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -6,7 +6,7 @@ mod print;
 use std::process::ExitCode;
 
 use clap::Parser;
-use little_raft_model::{must_be_reached, search};
+use littleraft_model::{must_be_reached, search};
 
 use arguments::Arguments;
 

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{Input, Proposal, ReplicaId, State as Part};
+use littleraft_core::{Input, Proposal, ReplicaId, State as Part};
 use stateright::{Model, Property};
 
 use crate::action::Action;

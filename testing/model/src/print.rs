@@ -1,6 +1,6 @@
 //! The printed output: a table of results, and the events that led to a violation.
 
-use little_raft_model::{Action, Cluster, Search};
+use littleraft_model::{Action, Cluster, Search};
 
 pub(crate) fn head() {
     println!("| setting | bounds | states | unique | depth | wall | reached |");

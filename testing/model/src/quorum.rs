@@ -1,6 +1,6 @@
 //! Majorities, counted independently of the code under test.
 
-use little_raft_core::{Member, Membership, ReplicaId, Role};
+use littleraft_core::{Member, Membership, ReplicaId, Role};
 
 /// Returns whether `holds` is true for a majority of the voters. In a joint configuration, both
 /// majorities are needed.

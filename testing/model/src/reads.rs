@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft_core::{ReplicaId, State};
+use littleraft_core::{ReplicaId, State};
 
 use crate::invariants::{Invariant, ensure};
 use crate::replica::Replica;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use little_raft_core::message::Body;
-use little_raft_core::{
+use littleraft_core::message::Body;
+use littleraft_core::{
     Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId,
     Timing, Write,
 };

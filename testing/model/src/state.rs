@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use little_raft_core::ReplicaId;
+use littleraft_core::ReplicaId;
 
 use crate::bounds::Bounds;
 use crate::envelope::Envelope;

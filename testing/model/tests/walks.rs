@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_model::{Bounds, Cluster, Search, Setting, search};
+use littleraft_model::{Bounds, Cluster, Search, Setting, search};
 
 /// Explores the setting with the small bounds at index `number`.
 fn walk(setting: Setting, number: usize) -> Search {

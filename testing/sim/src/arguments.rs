@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
-use little_raft_sim::{Faults, Options};
+use littleraft_sim::{Faults, Options};
 
 /// Runs a simulated cluster with injected faults once per seed, and prints a command that
 /// reproduces any failure.

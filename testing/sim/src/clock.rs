@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::Leases;
+use littleraft_core::Leases;
 
 use crate::random::Random;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use little_raft_core::Message;
+use littleraft_core::Message;
 
 use crate::random::{hash, mix};
 

@@ -9,7 +9,7 @@
 //! Use [`simulate`] to test your own state machine:
 //!
 //! ```
-//! use little_raft_sim::{Histogram, simulate};
+//! use littleraft_sim::{Histogram, simulate};
 //!
 //! simulate(Histogram::default, |chance| vec![chance.below(10) as u8], 1..=3).unwrap();
 //! ```

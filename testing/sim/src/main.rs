@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use little_raft_sim::{Histogram, Report, in_order};
+use littleraft_sim::{Histogram, Report, in_order};
 
 use arguments::Arguments;
 use print::Tally;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_sim::{Coverage, Histogram, Report};
+use littleraft_sim::{Coverage, Histogram, Report};
 
 use crate::arguments::Arguments;
 

@@ -4,16 +4,16 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use little_raft::Replica;
-use little_raft::cluster::MemoryCluster;
-use little_raft::config::Timing;
-use little_raft::error::StorageError;
-use little_raft::request::ProposeOptions;
-use little_raft::status::{State, Status};
-use little_raft::storage::{
+use littleraft::Replica;
+use littleraft::cluster::MemoryCluster;
+use littleraft::config::Timing;
+use littleraft::error::StorageError;
+use littleraft::request::ProposeOptions;
+use littleraft::status::{State, Status};
+use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
-use little_raft_sim::Histogram;
+use littleraft_sim::Histogram;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -6,12 +6,12 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Instant;
 
-use little_raft::Context;
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
 };
-use little_raft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
-use little_raft_wal::Disk;
+use littleraft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
+use littleraft_wal::Disk;
 
 /// A bug in a state machine.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -267,7 +267,7 @@ fn missing_sync_in_durable_state_machine_is_detected() {
 #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Queue<const HAS_BUG: bool>(Vec<u64>, HashSet<u64>);
 
-impl<const HAS_BUG: bool> little_raft::StateMachine for Queue<HAS_BUG> {
+impl<const HAS_BUG: bool> littleraft::StateMachine for Queue<HAS_BUG> {
     type Command = Vec<u64>;
     type Response = ();
 

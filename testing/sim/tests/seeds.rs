@@ -1,6 +1,6 @@
 //! Tests that a few seeds pass and that runs are deterministic.
 
-use little_raft_sim::{Histogram, Options, Report};
+use littleraft_sim::{Histogram, Options, Report};
 
 fn run(seed: u64) -> Report {
     Histogram::simulate(&Options::default(), seed)

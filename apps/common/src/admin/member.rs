@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use little_raft::cluster::{Member, ReplicaId, Role};
+use littleraft::cluster::{Member, ReplicaId, Role};
 
 use super::endpoint::Change;
 use super::status::{print_table, role};

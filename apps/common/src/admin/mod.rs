@@ -11,7 +11,7 @@ mod timing;
 
 use std::error::Error;
 
-use little_raft::cluster::ReplicaId;
+use littleraft::cluster::ReplicaId;
 
 pub use self::endpoint::{AdminEndpoint, AdminError, AdminOptions};
 use self::member::MemberCommand;

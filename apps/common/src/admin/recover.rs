@@ -4,12 +4,12 @@ use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use little_raft::raw::LogId;
-use little_raft_archive::Staging;
-use little_raft_archive::args::KeyArgs;
-use little_raft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
-use little_raft_tools::preserve_owner;
-use little_raft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
+use littleraft::raw::LogId;
+use littleraft_archive::Staging;
+use littleraft_archive::args::KeyArgs;
+use littleraft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
+use littleraft_tools::preserve_owner;
+use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::layout::STATE_DIR;
 

@@ -1,8 +1,8 @@
 //! The status that the admin endpoint reports.
 
-use little_raft::cluster::{Member, ReplicaId};
-use little_raft::config::Timing;
-use little_raft::status::Status;
+use littleraft::cluster::{Member, ReplicaId};
+use littleraft::config::Timing;
+use littleraft::status::Status;
 use serde::{Deserialize, Serialize};
 
 /// A summary of a replica's [`Status`].

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io::{self, Write, stdout};
 
-use little_raft::cluster::{Member, Role};
+use littleraft::cluster::{Member, Role};
 
 use super::report::Report;
 use super::target::Target;

@@ -11,10 +11,10 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft::Replica;
-use little_raft::cluster::{ReplicaId, Role};
-use little_raft::raw::{LeaderQuery, RawStateMachine};
-use little_raft::status::{Follower, Status};
+use littleraft::Replica;
+use littleraft::cluster::{ReplicaId, Role};
+use littleraft::raw::{LeaderQuery, RawStateMachine};
+use littleraft::status::{Follower, Status};
 use tokio::time::{sleep, timeout};
 
 use super::{DiskSpace, INTERVAL};

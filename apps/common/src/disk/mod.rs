@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use little_raft::Replica;
-use little_raft::error::ProposeError;
-use little_raft::raw::RawStateMachine;
-use little_raft::request::ProposeOptions;
-use little_raft_common::reserve::Reserve;
+use littleraft::Replica;
+use littleraft::error::ProposeError;
+use littleraft::raw::RawStateMachine;
+use littleraft::request::ProposeOptions;
+use littleraft_common::reserve::Reserve;
 use thiserror::Error;
 
 use self::cluster::Reports;

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use little_raft_common::tls::{HANDSHAKE, LoadError, ServerTls};
-use little_raft_net::trust::provider;
+use littleraft_common::tls::{HANDSHAKE, LoadError, ServerTls};
+use littleraft_net::trust::provider;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::{ServerConfig, server};

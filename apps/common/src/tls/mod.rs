@@ -7,8 +7,8 @@ mod connector;
 use std::io;
 use std::path::PathBuf;
 
-use little_raft::config::Tls;
-use little_raft_common::tls::LoadError;
+use littleraft::config::Tls;
+use littleraft_common::tls::LoadError;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 

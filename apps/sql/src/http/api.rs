@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apps_common::Connector;
 use axum::http::HeaderName;
-use little_raft::cluster::ReplicaId;
+use littleraft::cluster::ReplicaId;
 use tokio::sync::Semaphore;
 
 use crate::http::peers::Peers;

@@ -6,7 +6,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use bytesize::ByteSize;
-use little_raft_archive::time::Utc;
+use littleraft_archive::time::Utc;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::task::spawn_blocking;
 

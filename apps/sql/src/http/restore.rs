@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use little_raft_archive::{RecoveryTarget, time};
+use littleraft_archive::{RecoveryTarget, time};
 use serde::{Deserialize, Deserializer, de};
 use tokio::task::spawn_blocking;
 

@@ -3,8 +3,8 @@
 use std::error::Error;
 use std::path::{self, PathBuf};
 
-use little_raft_archive::WorkDir;
-use little_raft_archive::args::RecoveryTargetArgs;
+use littleraft_archive::WorkDir;
+use littleraft_archive::args::RecoveryTargetArgs;
 
 use super::ArchivedDatabase;
 

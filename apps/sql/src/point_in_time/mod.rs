@@ -15,8 +15,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use apps_common::{ReplayError, ReplayedState, Restorable};
-use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, RecoveryTarget};
+use littleraft_archive::time::Utc;
+use littleraft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
 
 use crate::failure::Failure;

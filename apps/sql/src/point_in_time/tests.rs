@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use apps_common::{Restorable, RestoreOptions, propose_options};
-use little_raft::Context;
-use little_raft::raw::{Encoding, InMemory, RawStateMachine};
-use little_raft_archive::{Archive, Archiver, RecoveryTarget, Settings};
+use littleraft::Context;
+use littleraft::raw::{Encoding, InMemory, RawStateMachine};
+use littleraft_archive::{Archive, Archiver, RecoveryTarget, Settings};
 use tempfile::TempDir;
 
 use super::ArchivedDatabase;
@@ -74,7 +74,7 @@ struct TestCluster {
     waiting: mpsc::Receiver<mpsc::Sender<()>>,
     archiver: Option<Archiver<PausingMachine>>,
     archive: Archive,
-    replica: little_raft::Replica<PausingMachine>,
+    replica: littleraft::Replica<PausingMachine>,
     files: Arc<Mutex<Replica>>,
     dir: TempDir,
 }

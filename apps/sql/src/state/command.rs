@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft::raw::Encoding;
+use littleraft::raw::Encoding;
 use serde::{Deserialize, Serialize};
 
 use crate::files::pages::Page;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::{fs, io};
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 
 use crate::files::new_file::NewFile;
 use crate::files::pages::PAGE_BYTES;

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
-use little_raft::Context;
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use apps_common::Recoverable;
-use little_raft::raw::{DurableStateMachine, LogId};
+use littleraft::raw::{DurableStateMachine, LogId};
 
 use crate::state::machine::Machine;
 

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use little_raft::raw::{LogId, Stager};
+use littleraft::raw::{LogId, Stager};
 use serde::{Deserialize, Serialize};
 
 use crate::files::database::{Database, Reservation};
@@ -82,7 +82,7 @@ pub struct Snapshot {
     pub inventory: Box<dyn Fn() -> Inventory + Send>,
 }
 
-impl little_raft::raw::Snapshot for Snapshot {
+impl littleraft::raw::Snapshot for Snapshot {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let inventory = (self.inventory)();
         out.write_all(&self.head.to_bytes())?;

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use apps_common::Restorable;
-use little_raft::Context;
-use little_raft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine};
+use littleraft::Context;
+use littleraft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine};
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;

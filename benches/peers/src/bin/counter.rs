@@ -5,10 +5,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
-use little_raft::Replica;
-use little_raft::raw::Bytes;
-use little_raft::status::State;
-use little_raft_benches::Counter;
+use littleraft::Replica;
+use littleraft::raw::Bytes;
+use littleraft::status::State;
+use littleraft_benches::Counter;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -10,7 +10,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft_benches::median;
+use littleraft_benches::median;
 
 const SUBCOMMAND: &str = "be-floor";
 const PROCESSES: usize = 3;

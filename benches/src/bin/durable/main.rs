@@ -10,9 +10,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use floor::Floor;
-use little_raft_benches::{
-    Bound, Group, Options, Report, Spread, WriteStats, run_replica_if_child,
-};
+use littleraft_benches::{Bound, Group, Options, Report, Spread, WriteStats, run_replica_if_child};
 
 const BAR: f64 = 2.5;
 /// The client counts to measure. Each client has one write in flight at a time.

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use little_raft::raw::LogId;
+use littleraft::raw::LogId;
 
 use crate::archive::Archive;
 use crate::catalog::runs;

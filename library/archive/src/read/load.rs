@@ -3,8 +3,8 @@
 
 use std::io;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_tools::replay::Replay;
+use littleraft::raw::RawStateMachine;
+use littleraft_tools::replay::Replay;
 
 use super::candidate::Candidate;
 use super::target::RecoveryTarget;

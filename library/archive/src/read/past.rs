@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_tools::RecoverError;
-use little_raft_tools::replay::Replay;
-use little_raft_tools::restore::Restoration;
+use littleraft::raw::RawStateMachine;
+use littleraft_tools::RecoverError;
+use littleraft_tools::replay::Replay;
+use littleraft_tools::restore::Restoration;
 
 use crate::archive::Archive;
 use crate::clock::WallClock;

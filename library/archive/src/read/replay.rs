@@ -3,9 +3,9 @@
 
 use std::io;
 
-use little_raft::raw::RawStateMachine;
-use little_raft::storage::Entry;
-use little_raft_tools::replay::Replay;
+use littleraft::raw::RawStateMachine;
+use littleraft::storage::Entry;
+use littleraft_tools::replay::Replay;
 
 use super::candidate::{Candidate, Choice};
 use super::past::PastState;

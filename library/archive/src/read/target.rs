@@ -18,7 +18,7 @@ pub enum RecoveryTarget<M> {
     /// If the time is within the last few seconds, the replay waits until the archive covers that
     /// time.
     At(SystemTime),
-    /// A [cluster time](little_raft::status::Status::time), which is unambiguous even if the wall
+    /// A [cluster time](littleraft::status::Status::time), which is unambiguous even if the wall
     /// clock has jumped.
     ClusterTime(SystemTime),
     /// The last state for which the function returns this revision. See

@@ -1,6 +1,6 @@
 //! Backoff, shutdown, and the followers' view of the archive.
 
-use little_raft::status::State;
+use littleraft::status::State;
 
 use super::store::Fault;
 use super::*;

@@ -2,8 +2,8 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
-use little_raft::error::ProposeError;
-use little_raft::status::Event;
+use littleraft::error::ProposeError;
+use littleraft::status::Event;
 
 use super::store::Fault;
 use super::*;

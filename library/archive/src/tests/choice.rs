@@ -1,7 +1,7 @@
 //! Tests of timeline selection. A replay must consider every timeline, and must fail if more than
 //! one matches.
 
-use little_raft_tools::restore::Restoration;
+use littleraft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::{env, thread};
 
-use little_raft_tools::restore::Restoration;
+use littleraft_tools::restore::Restoration;
 
 use super::simulated::*;
 use super::store::Fault;

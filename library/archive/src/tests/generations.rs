@@ -1,6 +1,6 @@
 //! Clusters that are restored from one another.
 
-use little_raft_tools::restore::Restoration;
+use littleraft_tools::restore::Restoration;
 use tempfile::TempDir;
 
 use super::simulated::hash;

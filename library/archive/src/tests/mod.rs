@@ -22,11 +22,11 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use little_raft::cluster::{Codec, MemoryCluster};
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::storage::MemoryStorage;
-use little_raft::{Builder, Context, Replica};
-use little_raft_engine::context::to_unix_nanos;
+use littleraft::cluster::{Codec, MemoryCluster};
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::storage::MemoryStorage;
+use littleraft::{Builder, Context, Replica};
+use littleraft_engine::context::to_unix_nanos;
 
 use self::store::FaultyStore;
 use crate::time::system_time;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use little_raft::status::State;
+use littleraft::status::State;
 
 use super::*;
 use crate::Key;

@@ -2,8 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use little_raft::error::StopReason;
-use little_raft_tools::restore::Restoration;
+use littleraft::error::StopReason;
+use littleraft_tools::restore::Restoration;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Restores from a store that fails, is read-only or has corrupt objects.
 
-use little_raft_tools::restore::Restoration;
+use littleraft_tools::restore::Restoration;
 use object_store::ObjectStoreExt;
 
 use super::store::Fault;

@@ -2,8 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use little_raft::raw::LogId;
-use little_raft_core::{Entry, EntryKind};
+use littleraft::raw::LogId;
+use littleraft_core::{Entry, EntryKind};
 
 use super::store::Fault;
 use super::*;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use little_raft_tools::restore::Restoration;
+use littleraft_tools::restore::Restoration;
 
 use super::*;
 use crate::TimelineId;

@@ -7,7 +7,7 @@
 use std::thread;
 use std::time::Duration;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::job::Job;
 use super::writer::Writer;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use little_raft::Replica;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::State;
+use littleraft::Replica;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
 use tokio_util::sync::CancellationToken;
 
 use super::status::Progress;

@@ -1,6 +1,6 @@
 //! The writer's periodic background work: merging segments, and checking for missing objects.
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::job::Job;
 use super::merge::merge;

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use little_raft::Replica;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::Backoff;
+use littleraft::Replica;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::Backoff;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;
@@ -63,7 +63,7 @@ impl Archive {
     /// Once the store has recovered from a failure, the archiver catches up from the replica's log.
     /// If the log was compacted during the failure, the archive has a gap and resumes with a
     /// snapshot. To avoid such gaps with a durable state machine, [retain more
-    /// entries](little_raft::config::Options::retained_entries) than the default.
+    /// entries](littleraft::config::Options::retained_entries) than the default.
     ///
     /// # Errors
     /// Returns an error if a thread cannot be spawned.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use little_raft::Replica;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::Backoff;
+use littleraft::Replica;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::Backoff;
 
 use super::job::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};

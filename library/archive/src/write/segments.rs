@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft::error::ReadError;
-use little_raft::raw::{LogId, RawStateMachine};
-use little_raft::storage::Entry;
+use littleraft::error::ReadError;
+use littleraft::raw::{LogId, RawStateMachine};
+use littleraft::storage::Entry;
 
 use super::job::Job;
 use crate::clock::ClockSample;

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::job::Job;
 use super::prune::prune;

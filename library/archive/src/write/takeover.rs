@@ -5,8 +5,8 @@
 //! cannot be sure that a timeline belongs to its cluster, it creates a new timeline. The only cost
 //! of doing so is one additional snapshot upload.
 
-use little_raft::error::ReadError;
-use little_raft::raw::RawStateMachine;
+use littleraft::error::ReadError;
+use littleraft::raw::RawStateMachine;
 
 use super::job::Job;
 use crate::error::{ArchiveError, Result};

@@ -10,8 +10,8 @@
 use std::thread;
 use std::time::Instant;
 
-use little_raft::error::ReadError;
-use little_raft::raw::RawStateMachine;
+use littleraft::error::ReadError;
+use littleraft::raw::RawStateMachine;
 
 use super::job::{Job, POLL_INTERVAL};
 use super::maintenance::Maintenance;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{
+use littleraft_core::{
     Config, HardState, Identity, Input, InstanceId, Leases, LogId, Member, Membership, ReplicaId,
     SnapshotMeta, Vote,
 };

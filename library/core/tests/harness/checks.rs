@@ -1,7 +1,7 @@
 //! Safety properties that are checked in every scenario.
 
-use little_raft_core::message::{AppendOutcome, Body, VoteKind};
-use little_raft_core::{Entry, LogId, Member, Membership, Message, Raft, ReplicaId, Role, State};
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft_core::{Entry, LogId, Member, Membership, Message, Raft, ReplicaId, Role, State};
 
 use super::world::World;
 

@@ -69,8 +69,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::MessageClass;
-use little_raft_core::{Change, Input, LogId, Message, Proposal, ReplicaId, State, Timing};
+use littleraft_core::message::MessageClass;
+use littleraft_core::{Change, Input, LogId, Message, Proposal, ReplicaId, State, Timing};
 
 use super::parse::{Words, altered, change, number, start, time};
 use super::transcript;

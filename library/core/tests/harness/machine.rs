@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use little_raft_core::message::{Body, Content, InstallSnapshot};
-use little_raft_core::{
+use littleraft_core::message::{Body, Content, InstallSnapshot};
+use littleraft_core::{
     Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, Message, Now,
     Outputs, Raft, ReplicaId, Restored, SnapshotMeta, Write,
 };

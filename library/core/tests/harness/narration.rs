@@ -1,11 +1,11 @@
 //! Translates states and events for the dashboard, with descriptions in English and Chinese.
 
-use little_raft_core::message::{AppendOutcome, Body, VoteKind};
-use little_raft_core::{
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft_core::{
     ChangeError, Entry, EntryKind, LogId, Member, RaftEvent, Rejection, Role, State, StepDown,
     VoteRejection,
 };
-use little_raft_dashboard::frame::{self, Kind, MemberRole, Text};
+use littleraft_dashboard::frame::{self, Kind, MemberRole, Text};
 
 use super::recorder::name;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::Body;
-use little_raft_core::{Change, Entry, EntryKind, LogId, Member, Message, ReplicaId, Role, Timing};
+use littleraft_core::message::Body;
+use littleraft_core::{Change, Entry, EntryKind, LogId, Member, Message, ReplicaId, Role, Timing};
 
 /// The words of a command, and its `name=value` options.
 pub struct Words<'a> {

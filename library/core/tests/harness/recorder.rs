@@ -3,8 +3,8 @@
 //! Recording time is independent of the replicas' clocks. It advances only while a message is in
 //! flight or a note is displayed, so that the viewer can follow every step.
 
-use little_raft_core::Message;
-use little_raft_dashboard::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
+use littleraft_core::Message;
+use littleraft_dashboard::frame::{self, Condition, Frame, Kind, Log, PageEvent, Text};
 
 use super::machine::Machine;
 use super::narration;

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use little_raft_dashboard::frame::{Frame, Kind, Recording, Text};
+use littleraft_dashboard::frame::{Frame, Kind, Recording, Text};
 
 use super::recorder::Recorder;
 use super::world::World;

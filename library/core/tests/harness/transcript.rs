@@ -1,7 +1,7 @@
 //! Formats messages, writes and events as transcript lines.
 
-use little_raft_core::message::{AppendOutcome, Body, VoteKind};
-use little_raft_core::{
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft_core::{
     Campaign, Entry, EntryKind, LogId, Membership, Message, RaftEvent, Rejection, Role, State,
     VoteRejection, Write,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use little_raft_core::message::{Body, MessageClass};
-use little_raft_core::{Apply, Input, Message, RaftEvent, State};
+use littleraft_core::message::{Body, MessageClass};
+use littleraft_core::{Apply, Input, Message, RaftEvent, State};
 
 use super::machine::Machine;
 use super::recorder::Recorder;

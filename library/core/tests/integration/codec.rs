@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
     InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
     VoteKind,
 };
-use little_raft_core::{
+use littleraft_core::{
     Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, InstanceId,
     LogId, Member, Membership, Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
     Vote,

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
     InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
     VoteKind,
 };
-use little_raft_core::{
+use littleraft_core::{
     Codec, Config, Entry, EntryKind, Fetch, Input, LogId, Member, Membership, Message, Now,
     Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };

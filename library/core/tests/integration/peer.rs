@@ -1,7 +1,7 @@
 //! Helpers for tests with a single replica.
 
-use little_raft_core::message::Body;
-use little_raft_core::{Identity, Member, Message, ReplicaId};
+use littleraft_core::message::Body;
+use littleraft_core::{Identity, Member, Message, ReplicaId};
 
 /// Returns the identity of a replica at its first startup.
 pub fn identity(id: u64, initial_members: &[Member]) -> Identity {

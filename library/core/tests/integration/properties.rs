@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
     VoteKind,
 };
-use little_raft_core::{
+use littleraft_core::{
     Apply, Config, Entry, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now,
     Outputs, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };

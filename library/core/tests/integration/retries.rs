@@ -2,8 +2,8 @@
 //! again.
 
 use bytes::Bytes;
-use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
-use little_raft_core::{
+use littleraft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
+use littleraft_core::{
     Config, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now, Proposal, Raft,
     Restored, SnapshotMeta, State,
 };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::{AppendEntries, Body, Stamp};
-use little_raft_core::{
+use littleraft_core::message::{AppendEntries, Body, Stamp};
+use littleraft_core::{
     Config, Entry, EntryKind, Input, LogId, Member, Membership, Now, Raft, Restored, SnapshotMeta,
 };
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft_core::{Change, Membership, Now, Raft, ReplicaId, State};
+use littleraft_core::{Change, Membership, Now, Raft, ReplicaId, State};
 
 use crate::identity::canonical_address;
 

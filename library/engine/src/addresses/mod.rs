@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::message::{Body, Ping};
-use little_raft_core::{Backoff, Member, Message, ReplicaId};
+use littleraft_core::message::{Body, Ping};
+use littleraft_core::{Backoff, Member, Message, ReplicaId};
 
 pub(crate) use self::changes::AddressChanges;
 use self::peer::Peer;

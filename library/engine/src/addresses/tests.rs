@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use little_raft_core::message::Ping;
-use little_raft_core::{Member, ReplicaId};
+use littleraft_core::message::Ping;
+use littleraft_core::{Member, ReplicaId};
 
 use super::{AddressBook, GUESTS_MAX, INTERVAL_MIN};
 

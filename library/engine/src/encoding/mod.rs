@@ -18,7 +18,7 @@ const MESSAGE_DEPTH_MAX: usize = 128;
 /// ```
 /// use std::io;
 ///
-/// use little_raft::raw::Encoding;
+/// use littleraft::raw::Encoding;
 ///
 /// const DECIMAL: Encoding<u64> = Encoding {
 ///     encode: |number| Ok(number.to_string().into()),

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::message::{Body, Ping};
-use little_raft_core::{Member, Message, Now, ReplicaId, State};
+use littleraft_core::message::{Body, Ping};
+use littleraft_core::{Member, Message, Now, ReplicaId, State};
 
 use super::Engine;
 use crate::addresses::is_valid;
@@ -245,7 +245,7 @@ mod tests {
         let mut engine = engine(ELECTION);
         engine.step(START, EngineInput::message(heartbeat().into()));
         let before = engine.time_ahead();
-        let append = little_raft_core::message::AppendEntries {
+        let append = littleraft_core::message::AppendEntries {
             stamp: Default::default(),
             prev: Default::default(),
             committed: 0,

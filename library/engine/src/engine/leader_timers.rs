@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, EntryKind, Input, Now, Proposal};
+use littleraft_core::{Codec, EntryKind, Input, Now, Proposal};
 
 use super::Engine;
 use crate::machine::digests::DigestCommand;

@@ -11,8 +11,8 @@ mod users;
 use std::collections::BTreeMap;
 use std::mem;
 
-use little_raft_core::message::Body;
-use little_raft_core::{
+use littleraft_core::message::Body;
+use littleraft_core::{
     Apply, Codec, EntryKind, IgnoreReason, Input, LogId, Message, Now, Raft, RaftEvent, ReplicaId,
     Write,
 };

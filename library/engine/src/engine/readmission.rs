@@ -1,8 +1,8 @@
 //! Rejects requests while this replica is being re-admitted, which takes at least ten election
 //! timeouts. Clients can then fail over to another replica without waiting for a timeout.
 
-use little_raft_core::Message;
-use little_raft_core::message::Body;
+use littleraft_core::Message;
+use littleraft_core::message::Body;
 
 use super::Engine;
 use crate::error::{ProposeError, ReadError};

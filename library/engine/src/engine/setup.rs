@@ -1,6 +1,6 @@
 //! Construction of an engine, and accessors for its driver.
 
-use little_raft_core::{Config, ConfigError, Input, Now, Restored};
+use littleraft_core::{Config, ConfigError, Input, Now, Restored};
 
 use super::*;
 

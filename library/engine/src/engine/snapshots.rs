@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use little_raft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Input, Now, ReplicaId, SnapshotMeta};
+use littleraft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
+use littleraft_core::{Input, Now, ReplicaId, SnapshotMeta};
 
 use super::Engine;
 use crate::event::Event;

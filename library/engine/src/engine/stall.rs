@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use little_raft_core::message::AppendEntriesReply;
-use little_raft_core::{Input, Now, ReplicaId};
+use littleraft_core::message::AppendEntriesReply;
+use littleraft_core::{Input, Now, ReplicaId};
 
 use super::Engine;
 use crate::event::Event;

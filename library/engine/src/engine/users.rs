@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Input, Now, Rejection, State};
+use littleraft_core::{Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-pub use little_raft_core::{ChangeError, DecodeError};
-use little_raft_core::{ConfigError, LogId, ReplicaId};
+pub use littleraft_core::{ChangeError, DecodeError};
+use littleraft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
 pub use self::propose::{ProposeError, UnknownCause};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use little_raft_core::{ConfigError, LogId, ReplicaId};
+use littleraft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
 use super::{CORRUPTION_HINT, StopReason, StorageError};

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-pub use little_raft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRejection};
-use little_raft_core::{LogId, Membership, ReplicaId};
+pub use littleraft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRejection};
+use littleraft_core::{LogId, Membership, ReplicaId};
 
 use crate::error::StopReason;
 pub(crate) use text::explain;

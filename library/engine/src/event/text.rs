@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use little_raft_core::{
+use littleraft_core::{
     Campaign, IgnoreReason, Member, RaftEvent, ReplicaId, Role, State, StepDown, VoteRejection,
 };
 

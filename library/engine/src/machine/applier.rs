@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use little_raft_core::{
+use littleraft_core::{
     Apply, Entry as LogEntry, Input, LeaderQuery, LogId, ReplicaId, SnapshotMeta,
 };
 

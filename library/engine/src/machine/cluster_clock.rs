@@ -1,7 +1,7 @@
 //! The cluster time, which the leader writes into entries. State machines use it for timeouts, so
 //! it must not follow jumps of the wall clock.
 
-use little_raft_core::Now;
+use littleraft_core::Now;
 
 /// Limits the rate at which cluster time is slewed toward the wall clock. The correction is at most
 /// the elapsed time divided by this value.

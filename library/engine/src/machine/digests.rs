@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use little_raft_core::{Membership, ReplicaId, codec_enum, codec_struct};
+use littleraft_core::{Membership, ReplicaId, codec_enum, codec_struct};
 
-/// The payload of an entry of kind [`EntryKind::Digest`](little_raft_core::EntryKind::Digest).
+/// The payload of an entry of kind [`EntryKind::Digest`](littleraft_core::EntryKind::Digest).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestCommand {
     /// Compute a digest of the state at this entry.
@@ -120,7 +120,7 @@ impl Digests {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use little_raft_core::{Codec, Member};
+    use littleraft_core::{Codec, Member};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, SnapshotMeta};
+use littleraft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, SnapshotMeta};
 
 use crate::callback::read_only;
 use crate::context::{Context, to_unix_nanos};

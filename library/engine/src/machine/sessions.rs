@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use little_raft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struct};
+use littleraft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struct};
 
 use crate::error::ProposeError;
 use crate::raw::LibraryState;
@@ -21,7 +21,7 @@ const TOTAL_MAX: usize = 1 << 16;
 /// writes all cached responses to its storage after every batch.
 const BYTES_MAX: usize = 1 << 20;
 
-/// The payload of an entry of kind [`EntryKind::Session`](little_raft_core::EntryKind::Session).
+/// The payload of an entry of kind [`EntryKind::Session`](littleraft_core::EntryKind::Session).
 #[derive(Debug, PartialEq, Eq)]
 pub enum SessionCommand {
     /// Registers a session.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use little_raft_core::{Input, LeaderQuery, Now, Raft};
+use littleraft_core::{Input, LeaderQuery, Now, Raft};
 
 use crate::after;
 use crate::error::ReadError;

@@ -1,6 +1,6 @@
 //! Request numbers for proposals and leader queries.
 
-use little_raft_core::prefix_of;
+use littleraft_core::prefix_of;
 
 /// A generator of increasing numbers. The upper 32 bits are a random prefix, and the lower 32 bits
 /// are a counter. If two processes choose the same prefix, the leader rejects the proposals of the

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::ops::RangeBounds;
 
 use bytes::Bytes;
-use little_raft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
+use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
 
 use crate::error::{ProposeError, UnknownCause};
 use crate::machine::applier::Waiters;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Input, Now, Raft};
+use littleraft_core::{Input, Now, Raft};
 
 use crate::error::ReadError;
 use crate::pending::Wait;

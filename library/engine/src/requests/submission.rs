@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::EntryKind;
+use littleraft_core::EntryKind;
 
 use crate::error::ProposeError;
 use crate::pending::Responder;

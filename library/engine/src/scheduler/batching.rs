@@ -8,7 +8,7 @@
 
 use std::vec::Drain;
 
-use little_raft_core::{Input, Raft, State};
+use littleraft_core::{Input, Raft, State};
 
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;

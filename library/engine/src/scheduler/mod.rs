@@ -3,7 +3,7 @@
 mod batching;
 mod pause_detector;
 
-use little_raft_core::Now;
+use littleraft_core::Now;
 
 use self::batching::Batch;
 use self::pause_detector::PauseDetector;

@@ -1,6 +1,6 @@
 //! Prevents needless elections after the driver thread was delayed.
 
-use little_raft_core::{Now, Raft, State};
+use littleraft_core::{Now, Raft, State};
 
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
@@ -34,8 +34,8 @@ impl PauseDetector {
 mod tests {
     use std::time::Duration;
 
-    use little_raft_core::ReplicaId;
-    use little_raft_core::message::Body;
+    use littleraft_core::ReplicaId;
+    use littleraft_core::message::Body;
 
     use super::*;
     use crate::tests::{START, engine, heartbeat};

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::{Entry, Restored};
+use littleraft_core::{Entry, Restored};
 
 use crate::config::EngineConfig;
 
@@ -195,7 +195,7 @@ impl Compaction {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use little_raft_core::{EntryKind, LogId};
+    use littleraft_core::{EntryKind, LogId};
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use little_raft_core::SnapshotMeta;
-use little_raft_core::message::{self, Content};
+use littleraft_core::SnapshotMeta;
+use littleraft_core::message::{self, Content};
 
 use crate::raw::Snapshot;
 use crate::snapshots::stream::{FullSnapshot, TRAILER_BYTES};

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
-use little_raft_core::Codec;
+use littleraft_core::Codec;
 
 use crate::callback::read_only;
 use crate::machine::sessions::Sessions;

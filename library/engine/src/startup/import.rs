@@ -5,7 +5,7 @@
 
 use std::io;
 
-use little_raft_core::{Codec, Identity, InstanceId, LogId, Membership, Now, SnapshotMeta};
+use littleraft_core::{Codec, Identity, InstanceId, LogId, Membership, Now, SnapshotMeta};
 
 use super::reconcile::reset_log;
 use crate::error::StartError;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
+use littleraft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
 use crate::machine::sessions::{Sessions, library_state};

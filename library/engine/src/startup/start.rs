@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use little_raft_core::{Config, Identity, Now};
+use littleraft_core::{Config, Identity, Now};
 
 use crate::callback::read_only;
 use crate::config::EngineConfig;

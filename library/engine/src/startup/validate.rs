@@ -1,7 +1,7 @@
 //! Completes and validates the state that a storage has restored. Without these checks, a storage
 //! that omits a field would later cause a panic or a log reset.
 
-use little_raft_core::{Entry, EntryKind, LogId, Membership, ReplicaId, Restored};
+use littleraft_core::{Entry, EntryKind, LogId, Membership, ReplicaId, Restored};
 
 use crate::error::StartError;
 use crate::storage::Opened;

@@ -1,7 +1,7 @@
 //! Derives observer events from the inputs and outputs of the Raft core.
 
-use little_raft_core::message::Body;
-use little_raft_core::{Input, Message, Now, Raft, RaftEvent, ReplicaId, State};
+use littleraft_core::message::Body;
+use littleraft_core::{Input, Message, Now, Raft, RaftEvent, ReplicaId, State};
 
 use crate::event::Event;
 use crate::telemetry::peer_faults::PeerFaults;

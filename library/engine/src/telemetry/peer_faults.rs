@@ -1,6 +1,6 @@
 //! Deduplicates reports about faulty peers, which would otherwise repeat with every heartbeat.
 
-use little_raft_core::RaftEvent;
+use littleraft_core::RaftEvent;
 
 /// The maximum number of reported faults. This limit can only be reached if messages are forged.
 const REPORTED_MAX: usize = 64;
@@ -30,7 +30,7 @@ impl PeerFaults {
 
 #[cfg(test)]
 mod tests {
-    use little_raft_core::{IgnoreReason, ReplicaId};
+    use littleraft_core::{IgnoreReason, ReplicaId};
 
     use super::*;
 

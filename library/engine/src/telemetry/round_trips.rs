@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use little_raft_core::ReplicaId;
+use littleraft_core::ReplicaId;
 
 /// The sampling period in nanoseconds. The minimum round-trip time of each period is reported,
 /// because slower replies may include time spent waiting for the follower's disk.

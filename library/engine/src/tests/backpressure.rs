@@ -1,6 +1,6 @@
 //! Backpressure from the apply backlog.
 
-use little_raft_core::Change;
+use littleraft_core::Change;
 
 use super::cluster::{Cluster, FOREVER, TICK, TIMEOUT};
 use super::*;

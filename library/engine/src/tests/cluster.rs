@@ -3,7 +3,7 @@
 //! A node is identified by its index in [`Cluster::nodes`]. The methods of [`Node`] only submit a
 //! request, whereas those of [`Cluster`] also advance the clock until the request completes.
 
-use little_raft_core::Change;
+use littleraft_core::Change;
 
 use super::journal::Journal;
 use super::node::Node;

@@ -1,6 +1,6 @@
 //! The events of an engine, including the cause that each event reports.
 
-use little_raft_core::{Campaign, Change, RaftEvent, StepDown, VoteRejection};
+use littleraft_core::{Campaign, Change, RaftEvent, StepDown, VoteRejection};
 
 use super::cluster::{Cluster, ELECTION, id, voter};
 use crate::event::Event;

@@ -1,6 +1,6 @@
 //! Membership changes under failures. The reported outcome must always be accurate.
 
-use little_raft_core::{Change, ChangeError, Role};
+use littleraft_core::{Change, ChangeError, Role};
 
 use super::cluster::{Cluster, ELECTION, id, voter};
 use super::*;

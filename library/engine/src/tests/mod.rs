@@ -9,11 +9,11 @@ use std::sync::mpsc::channel;
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, InstallSnapshotReply, RequestVote,
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
-use little_raft_core::{
+use littleraft_core::{
     Apply, Codec, Config, Entry, EntryKind, Identity, Input, LogId, Member, Membership, Message,
     Now, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::Receiver;
 
-use little_raft_core::Change;
+use littleraft_core::Change;
 
 use super::cluster::{Settings, TICK};
 use super::*;
@@ -198,7 +198,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
         self.cost = Box::new(move |_| cost);
     }
 
-    pub(super) fn raft(&self) -> &little_raft_core::Raft {
+    pub(super) fn raft(&self) -> &littleraft_core::Raft {
         self.engine.raft()
     }
 

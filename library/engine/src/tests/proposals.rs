@@ -1,8 +1,8 @@
 //! Tests that each of a follower's proposals has exactly one outcome. The tests script the leader's
 //! messages.
 
-use little_raft_core::message::Forward;
-use little_raft_core::{Rejection, prefix_of};
+use littleraft_core::message::Forward;
+use littleraft_core::{Rejection, prefix_of};
 
 use super::*;
 
@@ -90,7 +90,7 @@ impl Follower {
     /// first entry without committing it.
     fn elect(&mut self, last: LogId) {
         (self.term, self.last) = (self.term + 1, last);
-        let proposal = little_raft_core::Proposal::new(EntryKind::Noop, 0, "".into());
+        let proposal = littleraft_core::Proposal::new(EntryKind::Noop, 0, "".into());
         self.append(
             &[&Forward {
                 process: 0,
@@ -248,7 +248,7 @@ fn prefix_collision_changes_the_prefix() {
     let pending = follower.propose("ours");
     let _waits = follower.propose("next");
     let [ours, next] = follower.forwarded(["ours", "next"]);
-    let proposal = little_raft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
+    let proposal = littleraft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
     follower.append(&[&Forward { proposal, ..ours }], 1);
     assert!(!pending.is_ready());
     // The first rejection is lost.
@@ -309,7 +309,7 @@ fn snapshot_of_a_later_term_resends_commands_after_it() {
         membership: follower.engine.raft().membership().clone(),
         ..SnapshotMeta::default()
     };
-    follower.step(EngineInput::Raft(little_raft_core::Input::SnapshotStored(
+    follower.step(EngineInput::Raft(littleraft_core::Input::SnapshotStored(
         base,
     )));
     follower.forwarded(["b"]);

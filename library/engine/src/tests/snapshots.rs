@@ -1,7 +1,7 @@
 //! Snapshot triggers, catching up from a snapshot, and log retention.
 
-use little_raft_core::Change;
-use little_raft_core::message::MessageClass;
+use littleraft_core::Change;
+use littleraft_core::message::MessageClass;
 
 use super::cluster::{Cluster, TICK, voter};
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-use little_raft_core::{Change, Role};
+use littleraft_core::{Change, Role};
 
 use super::cluster::{Cluster, ELECTION, FOREVER, TICK, id};
 use super::*;

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use little_raft_core::{Identity, LogId, Member, ReplicaId, SnapshotMeta};
+use littleraft_core::{Identity, LogId, Member, ReplicaId, SnapshotMeta};
 
 use super::START;
 use crate::encoding::Encoding;

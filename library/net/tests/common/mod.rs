@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
-use little_raft_core::{Entry, EntryKind, LogId, Message, ReplicaId, SnapshotMeta};
-use little_raft_net::{Handler, Listener, Options, Rejection, Tcp};
+use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
+use littleraft_core::{Entry, EntryKind, LogId, Message, ReplicaId, SnapshotMeta};
+use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
 pub const TIMEOUT: Duration = Duration::from_secs(20);

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft_core::Input;
-use little_raft_engine::EngineInput;
-use little_raft_engine::error::StopReason;
-use little_raft_engine::raw::RawStateMachine;
+use littleraft_core::Input;
+use littleraft_engine::EngineInput;
+use littleraft_engine::error::StopReason;
+use littleraft_engine::raw::RawStateMachine;
 
 use super::decision::{Directory, Facts, is_in_wrong_cluster, original_of};
 use super::{Bootstrap, Stored};

@@ -32,10 +32,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_core::{Config, Identity, Member};
-use little_raft_engine::error::StartError;
-use little_raft_engine::event::Event;
-use little_raft_engine::identity::{canonical_address, cluster_id, is_bootstrapped_by, token_hash};
+use littleraft_core::{Config, Identity, Member};
+use littleraft_engine::error::StartError;
+use littleraft_engine::event::Event;
+use littleraft_engine::identity::{canonical_address, cluster_id, is_bootstrapped_by, token_hash};
 
 use self::decision::{Decision, decide};
 pub use self::decision::{Directory, Settings};

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use little_raft_engine::error::{StartError, StorageError};
+use littleraft_engine::error::{StartError, StorageError};
 use thiserror::Error;
 
 /// The reason why a repair did not complete. All variants except `Waiting` are permanent. No data

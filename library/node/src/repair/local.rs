@@ -1,10 +1,10 @@
 //! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
 
-use little_raft_core::{LogId, SnapshotMeta};
-use little_raft_engine::error::StorageError;
-use little_raft_engine::persisted_meta;
-use little_raft_engine::raw::{Kind, RawStateMachine};
-use little_raft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
+use littleraft_core::{LogId, SnapshotMeta};
+use littleraft_engine::error::StorageError;
+use littleraft_engine::persisted_meta;
+use littleraft_engine::raw::{Kind, RawStateMachine};
+use littleraft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
 
 use super::{RepairError, Repairer};
 use crate::storage::open_failed;

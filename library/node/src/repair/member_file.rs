@@ -7,8 +7,8 @@ use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::{Codec, Identity, Member, Membership, codec_struct};
-use little_raft_engine::error::StartError;
+use littleraft_core::{Codec, Identity, Member, Membership, codec_struct};
+use littleraft_engine::error::StartError;
 
 use super::Repairer;
 use crate::peer::PeerReply;

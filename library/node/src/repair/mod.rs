@@ -32,9 +32,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft_core::ReplicaId;
-use little_raft_engine::error::StartError;
-use little_raft_wal::{Disk, RealDisk};
+use littleraft_core::ReplicaId;
+use littleraft_engine::error::StartError;
+use littleraft_wal::{Disk, RealDisk};
 
 pub use self::error::RepairError;
 pub use self::member_file::MemberFile;

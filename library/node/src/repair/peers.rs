@@ -1,6 +1,6 @@
 //! The requests that a corrupt member sends to its peers.
 
-use little_raft_core::{Member, Membership};
+use littleraft_core::{Member, Membership};
 
 use super::RepairError;
 use crate::peer::{Demotion, PeerReply};

@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use little_raft_core::Identity;
-use little_raft_wal::CorruptDirectory;
+use littleraft_core::Identity;
+use littleraft_wal::CorruptDirectory;
 
 use super::{CORRUPT_DATA, MemberFile, Peers, RepairError, Repairer};
 use crate::corruption::Corruption;

@@ -3,7 +3,7 @@
 //! The member file may be out of date, because members can be replaced while this one is down. A
 //! search therefore also follows the configured addresses, and the member lists in peers' replies.
 
-use little_raft_core::{Member, Membership, ReplicaId};
+use littleraft_core::{Member, Membership, ReplicaId};
 
 use super::{MemberFile, Peers, RepairError, Repairer};
 use crate::peer::PeerReply;

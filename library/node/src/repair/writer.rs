@@ -3,9 +3,9 @@
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
-use little_raft_core::{Identity, Membership};
-use little_raft_engine::error::StopReason;
-use little_raft_engine::event::{Event, Repair};
+use littleraft_core::{Identity, Membership};
+use littleraft_engine::error::StopReason;
+use littleraft_engine::event::{Event, Repair};
 
 use super::member_file::{MemberFile, RepairRecord};
 use super::{DIVERGED, DUPLICATE, Repairer};

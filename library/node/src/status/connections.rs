@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_core::{Member, ReplicaId};
+use littleraft_core::{Member, ReplicaId};
 
 /// The minimum interval between two reported failures of one peer.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use little_raft_core::ReplicaId;
+use littleraft_core::ReplicaId;
 
 /// The window over which the maximum fsync latency is tracked.
 const PERIOD: Duration = Duration::from_secs(60);

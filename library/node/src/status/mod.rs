@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use little_raft_core::{InstanceId, Membership, Raft, ReplicaId, State, Timing};
-use little_raft_engine::context::from_unix_nanos;
-use little_raft_engine::error::{Rejected, StopReason};
-use little_raft_engine::event::{Event, Observer, Repair};
-use little_raft_engine::pending::{Pending, Responder};
-use little_raft_engine::raw::RawStateMachine;
-use little_raft_engine::{Applier, Engine, Unavailable};
+use littleraft_core::{InstanceId, Membership, Raft, ReplicaId, State, Timing};
+use littleraft_engine::context::from_unix_nanos;
+use littleraft_engine::error::{Rejected, StopReason};
+use littleraft_engine::event::{Event, Observer, Repair};
+use littleraft_engine::pending::{Pending, Responder};
+use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::{Applier, Engine, Unavailable};
 
 use self::connections::Connections;
 use self::latency::LatencyTracker;

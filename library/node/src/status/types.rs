@@ -5,9 +5,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use little_raft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
-use little_raft_engine::error::{Rejected, StopReason};
-use little_raft_engine::event::Repair;
+use littleraft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
+use littleraft_engine::error::{Rejected, StopReason};
+use littleraft_engine::event::Repair;
 use serde::{Serialize, Serializer};
 
 /// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use little_raft_wal::{AppendError, Maintainer};
+use littleraft_wal::{AppendError, Maintainer};
 
 use crate::pool::Pool;
 

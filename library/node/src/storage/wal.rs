@@ -4,12 +4,12 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use little_raft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
-use little_raft_engine::error::StorageError;
-use little_raft_engine::storage::{
+use littleraft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
+use littleraft_engine::error::StorageError;
+use littleraft_engine::storage::{
     LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
 };
-use little_raft_wal::{
+use littleraft_wal::{
     AppendError, Corruption, Disk, OpenError, Options, ReadError, Reader, RealDisk, SnapshotError,
     SnapshotStore, SnapshotWriter, Wal,
 };
@@ -95,7 +95,7 @@ impl WalStorage {
 
 impl Storage for WalStorage {
     fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let expected = little_raft_wal::Bootstrap {
+        let expected = littleraft_wal::Bootstrap {
             cluster: bootstrap.cluster,
             replica: bootstrap.replica,
             initial_members: bootstrap.initial_members.clone(),

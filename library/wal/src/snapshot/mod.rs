@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
-use little_raft_core::{Codec, LogId, SnapshotMeta};
+use littleraft_core::{Codec, LogId, SnapshotMeta};
 
 use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile, is_full};

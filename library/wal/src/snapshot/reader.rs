@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use little_raft_core::{Codec, SnapshotMeta};
+use littleraft_core::{Codec, SnapshotMeta};
 
 use super::{
     BASE_BYTES_MAX, BUFFER_BYTES, END_MAGIC, HEADER_BYTES, MAGIC, SnapshotError, TRAILER_BYTES,

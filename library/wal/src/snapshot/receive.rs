@@ -3,7 +3,7 @@
 
 use std::io;
 
-use little_raft_core::{LogId, SnapshotMeta};
+use littleraft_core::{LogId, SnapshotMeta};
 
 use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
 

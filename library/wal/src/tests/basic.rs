@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft_core::Restored;
+use littleraft_core::Restored;
 
 use super::disk::TestDisk;
 use super::harness::*;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Restored, Write};
+use littleraft_core::{Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;

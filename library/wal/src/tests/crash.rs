@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{io, thread};
 
-use little_raft_core::{Restored, Write};
+use littleraft_core::{Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{Entry, HardState, LogId, Member, ReplicaId, Vote, Write};
+use littleraft_core::{Entry, HardState, LogId, Member, ReplicaId, Vote, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_core::{
+use littleraft_core::{
     Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, SnapshotMeta,
     Vote, Write,
 };

@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft_core::{LogId, SnapshotMeta};
+use littleraft_core::{LogId, SnapshotMeta};
 
 use super::disk::TestDisk;
 use super::harness::write_with_base;

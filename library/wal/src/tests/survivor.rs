@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft_core::{
+use littleraft_core::{
     Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Vote, Write,
 };
 

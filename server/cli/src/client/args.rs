@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use little_raft_api::etcdserverpb::range_request;
+use littleraft_api::etcdserverpb::range_request;
 
 use super::auth_calls::AuthCommand;
 use super::check::CheckCommand;

@@ -1,8 +1,8 @@
 //! The `auth` command.
 
 use clap::Subcommand;
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
     AuthUserGrantRoleRequest,
 };

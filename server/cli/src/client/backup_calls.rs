@@ -1,8 +1,8 @@
 //! Downloads backups.
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::SnapshotRequest;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::SnapshotRequest;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Response;
 
 use super::{ClientError, Connection, Endpoints, Kind, runtime};

@@ -1,8 +1,8 @@
 //! The `put`, `get`, `del`, `txn` and `status` commands.
 
-use little_raft_api::etcdserverpb::RangeResponse;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::RangeResponse;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Response;
 
 use super::endpoints::plain;

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use clap::Args;
-use little_raft_api::etcdserverpb::AuthenticateRequest;
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::AuthenticateRequest;
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;

@@ -5,10 +5,10 @@ use std::os::unix::ffi::OsStringExt;
 
 use bytes::Bytes;
 use clap::Args;
-use little_raft_api::election::election_client::ElectionClient;
-use little_raft_api::election::{CampaignRequest, LeaderRequest};
-use little_raft_api::etcdserverpb::RangeResponse;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::election::election_client::ElectionClient;
+use littleraft_api::election::{CampaignRequest, LeaderRequest};
+use littleraft_api::etcdserverpb::RangeResponse;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
 use tonic::{Request, Response};
 
 use super::calls::send_request;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use little_raft_api::SCHEMA;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::SCHEMA;
+use littleraft_api::etcdserverpb::{
     AlarmMember, HashKvResponse, ResponseHeader, StatusResponse, TxnResponse, WatchResponse,
 };
-use little_raft_api::group::TimingResponse;
+use littleraft_api::group::TimingResponse;
 use prost::Message;
 use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::{Value, json};
@@ -118,8 +118,8 @@ pub fn timing(answer: &TimingResponse) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use little_raft_api::etcdserverpb::response_op::Response;
-    use little_raft_api::etcdserverpb::{DeleteRangeResponse, ResponseOp};
+    use littleraft_api::etcdserverpb::response_op::Response;
+    use littleraft_api::etcdserverpb::{DeleteRangeResponse, ResponseOp};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! The `lease` command.
 
 use clap::Subcommand;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 

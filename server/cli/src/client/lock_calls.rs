@@ -6,9 +6,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::process::{Child, Command, Stdio};
 
 use clap::Args;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::lock::{LockRequest, LockResponse};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::lock::{LockRequest, LockResponse};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::signal::unix::SignalKind;

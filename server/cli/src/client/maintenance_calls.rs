@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
-use little_raft_api::etcdserverpb::alarm_request::AlarmAction;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::alarm_request::AlarmAction;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{
     AlarmRequest, CompactionRequest, DefragmentRequest, HashKvRequest,
 };
 use tonic::Response;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     MoveLeaderRequest,
 };
-use little_raft_api::group::{AddWitnessRequest, SetTimingRequest};
+use littleraft_api::group::{AddWitnessRequest, SetTimingRequest};
 
 use super::ClientError;
 use crate::times::seconds;

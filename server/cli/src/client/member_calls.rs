@@ -1,11 +1,11 @@
 //! The `member`, `move-leader` and `timing` commands.
 
-use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusResponse};
-use little_raft_api::group::GetTimingRequest;
-use little_raft_api::group::timing_client::TimingClient;
-use little_raft_api::group::witnesses_client::WitnessesClient;
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusResponse};
+use littleraft_api::group::GetTimingRequest;
+use littleraft_api::group::timing_client::TimingClient;
+use littleraft_api::group::witnesses_client::WitnessesClient;
 use tonic::Response;
 
 use super::calls::send_request;

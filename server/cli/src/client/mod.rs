@@ -27,7 +27,7 @@ mod watch_calls;
 use std::io::{self, Read};
 use std::process::{ExitCode, ExitStatus};
 
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest,
     TxnRequest,
 };

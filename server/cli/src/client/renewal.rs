@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 use tonic::codegen::tokio_stream;

@@ -4,9 +4,9 @@ use std::ffi::OsString;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use little_raft_api::authpb::{Permission, permission::Type};
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::{Permission, permission::Type};
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };

@@ -3,8 +3,8 @@
 use std::io;
 use std::pin::Pin;
 
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 use tonic::Code;

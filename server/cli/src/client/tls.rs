@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
-use little_raft_net::trust::pem::{FileError, certificates, key};
-use little_raft_net::trust::{Trust, provider};
+use littleraft_net::trust::pem::{FileError, certificates, key};
+use littleraft_net::trust::{Trust, provider};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -12,8 +12,8 @@
 
 use bytes::Bytes;
 use clap::{Parser, Subcommand};
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::request_op::Request;
 
 use super::args::{DelArgs, GetArgs, PutArgs};
 use super::{ClientError, Compare, RequestOp, TxnRequest};

@@ -1,9 +1,9 @@
 //! The `user` command.
 
 use clap::{ArgAction, Args, Subcommand};
-use little_raft_api::authpb::UserAddOptions;
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::UserAddOptions;
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };

@@ -7,12 +7,12 @@ use std::io;
 use std::process::Command;
 
 use clap::{Args, Parser};
-use little_raft_api::etcdserverpb::watch_client::WatchClient;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::watch_client::WatchClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};

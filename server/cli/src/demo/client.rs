@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_api::NO_DATA;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest, StatusResponse};
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::NO_DATA;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest, StatusResponse};
+use littleraft_api::mvccpb::KeyValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 

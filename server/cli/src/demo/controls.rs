@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::Member;
-use little_raft_dashboard::frame::Text;
+use littleraft_api::etcdserverpb::Member;
+use littleraft_dashboard::frame::Text;
 use tonic::Status;
 
 use super::replicas::{COUNT, SLOTS, State};

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberRemoveRequest,
     MoveLeaderRequest,
 };
-use little_raft_api::group::timing_client::TimingClient;
-use little_raft_api::group::witnesses_client::WitnessesClient;
-use little_raft_api::group::{
+use littleraft_api::group::timing_client::TimingClient;
+use littleraft_api::group::witnesses_client::WitnessesClient;
+use littleraft_api::group::{
     AddWitnessRequest, GetTimingRequest, SetTimingRequest, TimingResponse,
 };
 use tonic::Status;

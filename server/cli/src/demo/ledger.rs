@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 
 use super::client::Outcome;
 

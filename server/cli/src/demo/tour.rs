@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 
 use super::client::Outcome;
 use super::error::DemoError;

@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::StatusResponse;
-use little_raft_dashboard::frame::PageEvent;
+use littleraft_api::etcdserverpb::StatusResponse;
+use littleraft_dashboard::frame::PageEvent;
 
 use super::client::Client;
 use super::replicas::{COUNT, Replicas, SLOTS, State};

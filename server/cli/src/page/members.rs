@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
-use little_raft_api::etcdserverpb::{Member, MemberListRequest};
-use little_raft_api::group::views_client::ViewsClient;
-use little_raft_api::group::{View, WatchViewsRequest};
-use little_raft_dashboard::frame::Frame;
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::{Member, MemberListRequest};
+use littleraft_api::group::views_client::ViewsClient;
+use littleraft_api::group::{View, WatchViewsRequest};
+use littleraft_dashboard::frame::Frame;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::{AbortHandle, JoinSet};
 use tonic::Status;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
-use little_raft_dashboard::feed::{FrameFeed, now};
-use little_raft_dashboard::frame::Frame;
+use littleraft_dashboard::feed::{FrameFeed, now};
+use littleraft_dashboard::frame::Frame;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::Member;
-use little_raft_dashboard::frame::{Condition, Frame, MemberRole, PageEvent, Replica, State};
+use littleraft_api::etcdserverpb::Member;
+use littleraft_dashboard::frame::{Condition, Frame, MemberRole, PageEvent, Replica, State};
 
 use super::members::{Report, Update};
 
@@ -206,7 +206,7 @@ mod tests {
 
         let mut leader = said("1", 1.0, 1, 7);
         leader.frame.replicas[0].state = State::Leader;
-        let follower = little_raft_dashboard::frame::Follower {
+        let follower = littleraft_dashboard::frame::Follower {
             id: "3".into(),
             flushed: 9,
             ..Default::default()

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use little_raft_archive::Status;
+use littleraft_archive::Status;
 
 /// The definition of a gauge that is derived from the archiver's status.
 pub struct ArchiveGauge {

@@ -3,7 +3,7 @@
 mod archive;
 mod registrar;
 
-use little_raft::status::{Campaign, Event, RaftEvent, Repair, Status};
+use littleraft::status::{Campaign, Event, RaftEvent, Repair, Status};
 use prometheus::{IntCounterVec, IntGauge};
 
 pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
@@ -83,7 +83,7 @@ impl ReplicaMetrics {
     }
 
     /// Updates the archive metrics.
-    pub fn set_archive(&self, status: &little_raft_archive::Status) {
+    pub fn set_archive(&self, status: &littleraft_archive::Status) {
         for (gauge, definition) in self.archive.iter().zip(ARCHIVE_GAUGES) {
             gauge.set(signed((definition.value)(status)));
         }

@@ -2,10 +2,10 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use little_raft_api::authpb::Permission;
-use little_raft_api::authpb::permission::Type;
-use little_raft_api::etcdserverpb::auth_server::Auth;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::Permission;
+use littleraft_api::authpb::permission::Type;
+use littleraft_api::etcdserverpb::auth_server::Auth;
+use littleraft_api::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
     AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,
     AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,

@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use little_raft_api::ETCD_VERSION;
-use little_raft_api::etcdserverpb::{ResponseHeader, SnapshotResponse};
+use littleraft_api::ETCD_VERSION;
+use littleraft_api::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Sender, channel};
@@ -128,8 +128,8 @@ impl Write for ChunkWriter<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
-    use little_raft_api::etcdserverpb::PutRequest;
+    use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
+    use littleraft_api::etcdserverpb::PutRequest;
     use tokio::sync::Semaphore;
     use tonic::codegen::tokio_stream::StreamExt;
 

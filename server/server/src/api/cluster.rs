@@ -1,9 +1,9 @@
 //! The Cluster service, which lists and changes the membership.
 
-use little_raft::cluster::{Member as ClusterMember, MemberChange, ReplicaId, Role};
-use little_raft::status::Status as ReplicaStatus;
-use little_raft_api::etcdserverpb::cluster_server::Cluster;
-use little_raft_api::etcdserverpb::{
+use littleraft::cluster::{Member as ClusterMember, MemberChange, ReplicaId, Role};
+use littleraft::status::Status as ReplicaStatus;
+use littleraft_api::etcdserverpb::cluster_server::Cluster;
+use littleraft_api::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
@@ -188,7 +188,7 @@ impl Api {
     }
 
     /// Returns a header with revision 0, as etcd does for membership changes.
-    fn header_of_members(&self) -> Option<little_raft_api::etcdserverpb::ResponseHeader> {
+    fn header_of_members(&self) -> Option<littleraft_api::etcdserverpb::ResponseHeader> {
         Some(self.header(0))
     }
 

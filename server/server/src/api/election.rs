@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use little_raft_api::election::election_server::Election;
-use little_raft_api::election::{
+use littleraft_api::election::election_server::Election;
+use littleraft_api::election::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use little_raft_api::etcdserverpb::request_op::Request as Op;
-use little_raft_api::etcdserverpb::{PutRequest, ResponseHeader, TxnRequest};
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::etcdserverpb::request_op::Request as Op;
+use littleraft_api::etcdserverpb::{PutRequest, ResponseHeader, TxnRequest};
+use littleraft_api::mvccpb::KeyValue;
 use tokio::sync::mpsc::{Sender, channel};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};

@@ -13,11 +13,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use little_raft::status::Status as ReplicaStatus;
-use little_raft_api::etcdserverpb::RangeRequest;
-use little_raft_api::health::health_check_response::ServingStatus;
-use little_raft_api::health::health_server::Health;
-use little_raft_api::health::{HealthCheckRequest, HealthCheckResponse};
+use littleraft::status::Status as ReplicaStatus;
+use littleraft_api::etcdserverpb::RangeRequest;
+use littleraft_api::health::health_check_response::ServingStatus;
+use littleraft_api::health::health_server::Health;
+use littleraft_api::health::{HealthCheckRequest, HealthCheckResponse};
 use serde_json::json;
 use tonic::Status;
 

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use little_raft_api::ETCD_VERSION;
+use littleraft_api::ETCD_VERSION;
 use serde_json::json;
 
 use super::dispatch::Routers;
@@ -48,7 +48,7 @@ fn watched_pages(api: Arc<Api>) -> Router {
 /// unauthenticated clients can request them, so all requests are queued and served by a single
 /// thread to limit CPU usage.
 fn metrics_page<S: Send + Sync + 'static>(
-    source: fn(&S) -> (&Metrics, little_raft::status::Status),
+    source: fn(&S) -> (&Metrics, littleraft::status::Status),
 ) -> MethodRouter<Arc<S>> {
     let queue = Arc::new(Queue::new(1));
     get(async move |State(state): State<Arc<S>>, request: Request| {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use little_raft_api::etcdserverpb::kv_server::Kv;
-use little_raft_api::etcdserverpb::range_request::SortTarget;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::kv_server::Kv;
+use littleraft_api::etcdserverpb::range_request::SortTarget;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };

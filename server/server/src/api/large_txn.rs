@@ -105,8 +105,8 @@ fn next_field<'a>(
 
 #[cfg(test)]
 mod tests {
-    use little_raft_api::etcdserverpb::request_op::Request as Op;
-    use little_raft_api::etcdserverpb::{PutRequest, TxnRequest};
+    use littleraft_api::etcdserverpb::request_op::Request as Op;
+    use littleraft_api::etcdserverpb::{PutRequest, TxnRequest};
     use prost::Message;
 
     use super::*;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::{DeleteRangeRequest, RangeRequest};
-use little_raft_api::lock::lock_server::Lock;
-use little_raft_api::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use littleraft_api::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use littleraft_api::lock::lock_server::Lock;
+use littleraft_api::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tonic::{Request, Response, Status};
 
 use super::Api;

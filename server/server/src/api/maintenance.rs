@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use little_raft::cluster::{ReplicaId, Role};
-use little_raft::status::State;
-use little_raft_api::ETCD_VERSION;
-use little_raft_api::etcdserverpb::alarm_request::AlarmAction;
-use little_raft_api::etcdserverpb::downgrade_request::DowngradeAction;
-use little_raft_api::etcdserverpb::maintenance_server::Maintenance;
-use little_raft_api::etcdserverpb::{
+use littleraft::cluster::{ReplicaId, Role};
+use littleraft::status::State;
+use littleraft_api::ETCD_VERSION;
+use littleraft_api::etcdserverpb::alarm_request::AlarmAction;
+use littleraft_api::etcdserverpb::downgrade_request::DowngradeAction;
+use littleraft_api::etcdserverpb::maintenance_server::Maintenance;
+use littleraft_api::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
     DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
     HashResponse, MoveLeaderRequest, MoveLeaderResponse, ResponseHeader, SnapshotRequest,
@@ -222,7 +222,7 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
 
 /// Returns the status fields that full members and witnesses have in common.
 pub(super) fn common_status(
-    status: &little_raft::status::Status,
+    status: &littleraft::status::Status,
     header: ResponseHeader,
 ) -> StatusResponse {
     let mut errors = Vec::new();

@@ -40,22 +40,22 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use axum::http::HeaderMap;
-use little_raft::cluster::ReplicaId;
-use little_raft::config::Tls;
-use little_raft_api::election::election_server::ElectionServer;
-use little_raft_api::etcdserverpb::ResponseHeader;
-use little_raft_api::etcdserverpb::auth_server::AuthServer;
-use little_raft_api::etcdserverpb::cluster_server::ClusterServer;
-use little_raft_api::etcdserverpb::kv_server::KvServer;
-use little_raft_api::etcdserverpb::lease_server::LeaseServer;
-use little_raft_api::etcdserverpb::maintenance_server::MaintenanceServer;
-use little_raft_api::etcdserverpb::watch_server::WatchServer;
-use little_raft_api::group::timing_server::TimingServer;
-use little_raft_api::group::views_server::ViewsServer;
-use little_raft_api::group::witnesses_server::WitnessesServer;
-use little_raft_api::health::health_server::HealthServer;
-use little_raft_api::lock::lock_server::LockServer;
-use little_raft_archive::Archiver;
+use littleraft::cluster::ReplicaId;
+use littleraft::config::Tls;
+use littleraft_api::election::election_server::ElectionServer;
+use littleraft_api::etcdserverpb::ResponseHeader;
+use littleraft_api::etcdserverpb::auth_server::AuthServer;
+use littleraft_api::etcdserverpb::cluster_server::ClusterServer;
+use littleraft_api::etcdserverpb::kv_server::KvServer;
+use littleraft_api::etcdserverpb::lease_server::LeaseServer;
+use littleraft_api::etcdserverpb::maintenance_server::MaintenanceServer;
+use littleraft_api::etcdserverpb::watch_server::WatchServer;
+use littleraft_api::group::timing_server::TimingServer;
+use littleraft_api::group::views_server::ViewsServer;
+use littleraft_api::group::witnesses_server::WitnessesServer;
+use littleraft_api::health::health_server::HealthServer;
+use littleraft_api::lock::lock_server::LockServer;
+use littleraft_archive::Archiver;
 use tokio::sync::Semaphore;
 
 use crate::command::MemberAttributes;
@@ -123,11 +123,11 @@ pub struct Api {
 
 impl Api {
     /// Returns the state of the cluster's archive, as far as this member can observe it.
-    pub fn archive_status(&self) -> little_raft_archive::Status {
+    pub fn archive_status(&self) -> littleraft_archive::Status {
         if let Some(archiver) = &self.archiver {
             return archiver.status();
         }
-        let mut status = little_raft_archive::Status::default();
+        let mut status = littleraft_archive::Status::default();
         status.behind_since = *self
             .unarchived_since
             .lock()

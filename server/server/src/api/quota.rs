@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 use tonic::Status;
 
 use super::Api;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, once, unfold};
-use little_raft_api::etcdserverpb::{RangeResponse, RangeStreamResponse, ResponseHeader};
+use littleraft_api::etcdserverpb::{RangeResponse, RangeStreamResponse, ResponseHeader};
 use tonic::Status;
 
 use crate::store::RangeStream;

@@ -1,8 +1,8 @@
 //! etcd's checks that enough members have been started. The library checks that the new voters can
 //! commit entries.
 
-use little_raft::cluster::{Member, ReplicaId, Role};
-use little_raft::status::Status as ReplicaStatus;
+use littleraft::cluster::{Member, ReplicaId, Role};
+use littleraft::status::Status as ReplicaStatus;
 use tonic::Status;
 
 use super::Api;

@@ -4,7 +4,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
-use little_raft::status::Status as ReplicaStatus;
+use littleraft::status::Status as ReplicaStatus;
 use serde_json::json;
 use tonic::{Code, Status};
 

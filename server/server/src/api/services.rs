@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use little_raft_api::SCHEMA;
+use littleraft_api::SCHEMA;
 use tonic::Status;
 use tonic::codegen::Service;
 use tonic::server::NamedService;

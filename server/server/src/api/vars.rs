@@ -4,8 +4,8 @@
 //! The command line is omitted because it may contain secrets and this endpoint is unauthenticated.
 //! Go's memory statistics are omitted too.
 
-use little_raft::cluster::ReplicaId;
-use little_raft::status::{Follower, State, Status};
+use littleraft::cluster::ReplicaId;
+use littleraft::status::{Follower, State, Status};
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Map, Value, json};
 

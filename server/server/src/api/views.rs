@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, future, stream};
-use little_raft_api::group::views_server;
-use little_raft_api::group::{View, WatchViewsRequest};
-use little_raft_dashboard::frame::Frame;
+use littleraft_api::group::views_server;
+use littleraft_api::group::{View, WatchViewsRequest};
+use littleraft_dashboard::frame::Frame;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 

@@ -8,15 +8,15 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::response_op::Response;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest, TxnResponse,
 };
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 use tonic::Status;
 
 use super::Api;
@@ -238,7 +238,7 @@ pub fn op(request: Request) -> RequestOp {
     }
 }
 
-fn found(response: little_raft_api::etcdserverpb::ResponseOp) -> Option<KeyValue> {
+fn found(response: littleraft_api::etcdserverpb::ResponseOp) -> Option<KeyValue> {
     match response.response? {
         Response::ResponseRange(range) => range.kvs.into_iter().next(),
         _ => None,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use little_raft_api::etcdserverpb::WatchRequest;
-use little_raft_api::etcdserverpb::watch_server::Watch;
+use littleraft_api::etcdserverpb::WatchRequest;
+use littleraft_api::etcdserverpb::watch_server::Watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::callers::Credentials;

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use little_raft::cluster::ReplicaId;
-use little_raft::status::Status as ReplicaStatus;
-use little_raft_api::NO_DATA;
-use little_raft_api::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
-use little_raft_api::etcdserverpb::{
+use littleraft::cluster::ReplicaId;
+use littleraft::status::Status as ReplicaStatus;
+use littleraft_api::NO_DATA;
+use littleraft_api::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
+use littleraft_api::etcdserverpb::{
     AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeRequest,
     DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
     MoveLeaderResponse, ResponseHeader, SnapshotRequest, StatusRequest, StatusResponse,
 };
-use little_raft_api::group::views_server::ViewsServer;
+use littleraft_api::group::views_server::ViewsServer;
 use tonic::{Request, Response, Status};
 
 use super::dispatch::Routers;
@@ -27,7 +27,7 @@ use crate::views::Views;
 /// Shared state of a witness's request handlers.
 pub struct Witness {
     /// The replica.
-    pub replica: little_raft::Replica<little_raft::cluster::Witness>,
+    pub replica: littleraft::Replica<littleraft::cluster::Witness>,
     /// The known names of other members.
     pub names: BTreeMap<ReplicaId, String>,
     /// The witness's metrics.

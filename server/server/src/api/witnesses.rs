@@ -1,8 +1,8 @@
 //! The Witnesses service, which adds vote-only members. It is an extension of the etcd API.
 
-use little_raft_api::etcdserverpb::MemberAddResponse;
-use little_raft_api::group::AddWitnessRequest;
-use little_raft_api::group::witnesses_server::Witnesses;
+use littleraft_api::etcdserverpb::MemberAddResponse;
+use littleraft_api::group::AddWitnessRequest;
+use littleraft_api::group::witnesses_server::Witnesses;
 use tonic::{Request, Response, Status};
 
 use super::Api;

@@ -4,9 +4,9 @@ use std::env;
 use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
-use little_raft_archive::args::KeyArgs;
-use little_raft_archive::{Archive, ArchiveError, TimelineId, time};
-use little_raft_cli::client::{ClientError, Connection, GetArgs, print_range};
+use littleraft_archive::args::KeyArgs;
+use littleraft_archive::{Archive, ArchiveError, TimelineId, time};
+use littleraft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::{print, show_warnings};
 use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
-use little_raft_cli::client::{ClientError, Connection, print_row, receive_backup, size};
+use littleraft_cli::client::{ClientError, Connection, print_row, receive_backup, size};
 use serde_json::json;
 
 use super::{

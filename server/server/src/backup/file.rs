@@ -8,8 +8,8 @@ use std::io::{self, BufReader, Read, Seek, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use little_raft::raw::{RawStateMachine, Snapshot};
-use little_raft_cli::progress;
+use littleraft::raw::{RawStateMachine, Snapshot};
+use littleraft_cli::progress;
 use sha2::{Digest, Sha256};
 
 use super::etcd;

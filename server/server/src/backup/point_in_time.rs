@@ -5,11 +5,11 @@ use std::path::Path;
 use std::{fs, thread};
 
 use clap::Args;
-use little_raft::raw::{RawStateMachine, Snapshot};
-use little_raft_archive::args::RecoveryTargetArgs;
-use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, ArchiveError, PastState, RecoveryTarget, TimelineId, WorkDir};
-use little_raft_cli::progress;
+use littleraft::raw::{RawStateMachine, Snapshot};
+use littleraft_archive::args::RecoveryTargetArgs;
+use littleraft_archive::time::Utc;
+use littleraft_archive::{Archive, ArchiveError, PastState, RecoveryTarget, TimelineId, WorkDir};
+use littleraft_cli::progress;
 
 use crate::data_dir::{self, store_file};
 use crate::store::{Store, StoreError};

@@ -11,11 +11,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::DurableStateMachine;
-use little_raft_archive::args::AccessArgs;
-use little_raft_archive::{Branch, Staging, TimelineId};
-use little_raft_tools::restore::{Restoration, restore_cluster};
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::DurableStateMachine;
+use littleraft_archive::args::AccessArgs;
+use littleraft_archive::{Branch, Staging, TimelineId};
+use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
 use super::point_in_time::PointInTimeStore;
@@ -132,7 +132,7 @@ pub enum RestoreError {
     Store(#[from] StoreError),
     /// The log cannot be created.
     #[error(transparent)]
-    Cluster(#[from] little_raft_tools::RecoverError),
+    Cluster(#[from] littleraft_tools::RecoverError),
 }
 
 /// A restored member that is ready to start.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jsonwebtoken::Algorithm;
-use little_raft_cli::times;
+use littleraft_cli::times;
 
 /// The type of token issued after password authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]

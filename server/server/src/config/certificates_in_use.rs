@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use little_raft_net::trust::pem;
+use littleraft_net::trust::pem;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 

@@ -1,7 +1,7 @@
 //! TLS versions and cipher suites for client and peer traffic.
 
 use clap::{Args, ValueEnum};
-use little_raft_net::trust::provider;
+use littleraft_net::trust::provider;
 use tokio_rustls::rustls::SupportedCipherSuite;
 
 use super::{ConfigError, listed};

@@ -3,7 +3,7 @@
 //! unset.
 
 use clap::{Args, Command};
-use little_raft_common::environment::{self, PREFIX};
+use littleraft_common::environment::{self, PREFIX};
 
 use super::ServeArgs;
 

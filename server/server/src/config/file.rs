@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Arg, Args, Command, FromArgMatches};
-use little_raft_common::environment::nearest;
+use littleraft_common::environment::nearest;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{ConfigError, ServeArgs};

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
-use little_raft::config::RepairOptions;
-use little_raft::error::StartError;
-use little_raft::storage::Identity;
-use little_raft_cli::times::seconds;
-use little_raft_tools::inspect::former_identity;
+use littleraft::config::RepairOptions;
+use littleraft::error::StartError;
+use littleraft::storage::Identity;
+use littleraft_cli::times::seconds;
+use littleraft_tools::inspect::former_identity;
 
 use crate::data_dir::log_dir;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use little_raft::cluster::ReplicaId;
-use little_raft::storage::Identity;
+use littleraft::cluster::ReplicaId;
+use littleraft::storage::Identity;
 
 use super::addresses::{is_same, is_same_endpoint, usual};
 use super::{ConfigError, authority, listed, single};

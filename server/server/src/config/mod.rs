@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use little_raft::cluster::ReplicaId;
-use little_raft::config::{RepairOptions, Tls};
-use little_raft::storage::Identity;
-use little_raft::testing::Partition;
-use little_raft_archive::args::WriteArgs;
-use little_raft_archive::{Archive, Settings};
-use little_raft_cli::times::seconds;
+use littleraft::cluster::ReplicaId;
+use littleraft::config::{RepairOptions, Tls};
+use littleraft::storage::Identity;
+use littleraft::testing::Partition;
+use littleraft_archive::args::WriteArgs;
+use littleraft_archive::{Archive, Settings};
+use littleraft_cli::times::seconds;
 
 mod access;
 mod addresses;

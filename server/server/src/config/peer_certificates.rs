@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
-use little_raft::config::{Certificates, Tls};
+use littleraft::config::{Certificates, Tls};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, Error, IsCa, KeyPair, PKCS_ED25519,
 };

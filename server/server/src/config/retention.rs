@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use little_raft_cli::times;
+use littleraft_cli::times;
 
 use super::ConfigError;
 

@@ -1,8 +1,8 @@
 //! Chinese translations of the events.
 
-use little_raft::cluster::{Member, Role};
-use little_raft::error::StopReason;
-use little_raft::status::{
+use littleraft::cluster::{Member, Role};
+use littleraft::error::StopReason;
+use littleraft::status::{
     Campaign, Event, IgnoreReason, RaftEvent, Repair, State, StepDown, VoteRejection,
 };
 

@@ -6,9 +6,9 @@ mod tests;
 
 use std::time::Duration;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::status::{Event, RaftEvent, State, VoteRejection};
-use little_raft_dashboard::frame::{Kind, PageEvent, Text};
+use littleraft::cluster::ReplicaId;
+use littleraft::status::{Event, RaftEvent, State, VoteRejection};
+use littleraft_dashboard::frame::{Kind, PageEvent, Text};
 
 /// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat
 /// interval, which is the point at which slow syncs start to delay followers.

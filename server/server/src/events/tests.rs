@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
-use little_raft::cluster::{Member, Membership, Role};
-use little_raft::error::StopReason;
-use little_raft::raw::LogId;
-use little_raft::status::{Campaign, IgnoreReason, StepDown};
+use littleraft::cluster::{Member, Membership, Role};
+use littleraft::error::StopReason;
+use littleraft::raw::LogId;
+use littleraft::status::{Campaign, IgnoreReason, StepDown};
 
 use super::*;
 

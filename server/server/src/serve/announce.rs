@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft::cluster::Member;
+use littleraft::cluster::Member;
 
 use crate::api::Api;
 use crate::command::MemberAttributes;

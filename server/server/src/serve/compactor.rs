@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::status::State;
-use little_raft_api::etcdserverpb::CompactionRequest;
+use littleraft::status::State;
+use littleraft_api::etcdserverpb::CompactionRequest;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::api::Api;

@@ -11,9 +11,9 @@ use axum::routing::get;
 use futures_util::StreamExt;
 use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
-use little_raft_cli::client::{Connection, TlsArgs};
-use little_raft_cli::page::{ClusterSubscription, follow};
-use little_raft_dashboard::handlers::{About, Mode, events, files};
+use littleraft_cli::client::{Connection, TlsArgs};
+use littleraft_cli::page::{ClusterSubscription, follow};
+use littleraft_dashboard::handlers::{About, Mode, events, files};
 use tokio::sync::Semaphore;
 use tonic::Status;
 

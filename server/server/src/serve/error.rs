@@ -4,7 +4,7 @@ use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use little_raft::error::{StartError, StopReason, StorageError};
+use littleraft::error::{StartError, StopReason, StorageError};
 
 use crate::api::JwtError;
 use crate::config::{Address, ConfigError};

@@ -7,8 +7,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
 
-use little_raft::error::{StartError, StopReason};
-use little_raft::{Builder, Replica};
+use littleraft::error::{StartError, StopReason};
+use littleraft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
 use super::member_id::IdWatcher;

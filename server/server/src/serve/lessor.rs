@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use little_raft::error::ProposeError;
+use littleraft::error::ProposeError;
 use tonic::Status;
 
 use crate::command::command::Kind;

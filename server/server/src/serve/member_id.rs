@@ -9,11 +9,11 @@ use std::sync::Once;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use little_raft::Replica;
-use little_raft::cluster::Member;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::RemoteStatus;
-use little_raft_tools::inspect::discard_empty_log;
+use littleraft::Replica;
+use littleraft::cluster::Member;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::RemoteStatus;
+use littleraft_tools::inspect::discard_empty_log;
 
 use super::ServeError;
 use super::peers::{self, SLOW_PROBE};

@@ -23,11 +23,11 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use little_raft::config::Timing;
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::Status;
-use little_raft::{Builder, Replica};
+use littleraft::config::Timing;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::Status;
+use littleraft::{Builder, Replica};
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;

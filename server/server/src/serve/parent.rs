@@ -2,7 +2,7 @@
 
 use std::io;
 
-use little_raft::testing::Partition;
+use littleraft::testing::Partition;
 
 /// Makes this process exit when its parent exits. The parent's exit is detected when the stdin pipe
 /// is closed, which happens even if the parent is killed with SIGKILL. This process then exits

@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use little_raft::cluster::TcpCluster;
-use little_raft::status::PeerProbe;
+use littleraft::cluster::TcpCluster;
+use littleraft::status::PeerProbe;
 
 use crate::config::Config;
 

@@ -1,6 +1,6 @@
 //! Process lifecycle: signal handling and tokio runtimes.
 
-use little_raft::error::StopReason;
+use littleraft::error::StopReason;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 

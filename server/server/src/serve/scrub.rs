@@ -5,8 +5,8 @@ use std::future::pending;
 use std::panic::resume_unwind;
 use std::time::Duration;
 
-use little_raft::cluster::{Member, Membership};
-use little_raft::status::{PeerProbe, Status};
+use littleraft::cluster::{Member, Membership};
+use littleraft::status::{PeerProbe, Status};
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 

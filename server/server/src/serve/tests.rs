@@ -3,8 +3,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use clap::Parser;
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::*;
 use crate::command::command::Kind;

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use little_raft_api::etcdserverpb::TxnResponse;
-use little_raft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::TxnResponse;
+use littleraft_api::etcdserverpb::response_op::Response;
 
 use super::disk::DiskView;
 use super::error::{Rejection, StoreError};

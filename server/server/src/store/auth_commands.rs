@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
 };
 use prost::Message;

@@ -1,7 +1,7 @@
 //! The store's checkpoint, which records how much of the log the file contains.
 
 use bytes::Bytes;
-use little_raft::raw::{LibraryState, LogId};
+use littleraft::raw::{LibraryState, LogId};
 
 use super::registry::Registry;
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use little_raft::raw::LogId;
+use littleraft::raw::LogId;
 
 use super::permissions::AuthRejection;
 use crate::data_dir;

@@ -1,8 +1,8 @@
 //! Estimates response and write sizes from the index, before anything is read or proposed.
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 use super::Reader;
 use super::budget::{Budget, LIMITS};

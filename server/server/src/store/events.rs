@@ -1,7 +1,7 @@
 //! Reads the store's history as watch events.
 
 use bytes::Bytes;
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 use tokio::sync::watch;
 
 use super::Reader;

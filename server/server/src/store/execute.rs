@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use little_raft_api::etcdserverpb::response_op::Response;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
     LeaseGrantResponse, LeaseRevokeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     ResponseHeader, ResponseOp, TxnRequest, TxnResponse,

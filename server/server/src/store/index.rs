@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 
 use super::record::{Record, Revision};
 

@@ -1,6 +1,6 @@
 //! Lease commands.
 
-use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
+use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeResponse};
 
 use super::error::Rejection;
 use super::execute::Execution;

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use little_raft::raw::LeaderQuery;
+use littleraft::raw::LeaderQuery;
 use prost::Message;
 
 use super::{Reader, Store};

@@ -4,12 +4,12 @@
 use std::cell::OnceCell;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
 };
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 
 use super::budget::Budget;
 use super::disk::{Disk, DiskView};

@@ -51,13 +51,13 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use little_raft::Context;
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };
-use little_raft_api::etcdserverpb::response_op::Response;
-use little_raft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
+use littleraft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use little_raft_api::authpb::Permission;
-use little_raft_api::authpb::permission::Type;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+use littleraft_api::authpb::Permission;
+use littleraft_api::authpb::permission::Type;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
 use super::Reader;
 use super::error::Rejection;

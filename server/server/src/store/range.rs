@@ -1,9 +1,9 @@
 //! Range requests: key selection, sorting and limits.
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use little_raft_api::etcdserverpb::{RangeRequest, RangeResponse};
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use littleraft_api::etcdserverpb::{RangeRequest, RangeResponse};
+use littleraft_api::mvccpb::KeyValue;
 
 use super::budget::Budget;
 use super::checkpoint::Checkpoint;

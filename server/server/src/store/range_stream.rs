@@ -2,7 +2,7 @@
 //! only one chunk in memory.
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::{RangeRequest, RangeResponse};
+use littleraft_api::etcdserverpb::{RangeRequest, RangeResponse};
 
 use super::Reader;
 use super::disk::DiskView;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 
 /// The revision of one write: the store revision and the write's position within its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 use std::mem;
 
-use little_raft::raw::{LibraryState, LogId};
+use littleraft::raw::{LibraryState, LogId};
 
 use super::Store;
 use super::checkpoint::Checkpoint;
@@ -27,7 +27,7 @@ pub(super) enum PendingRestore {
 
 impl Store {
     /// Replaces the store's contents with `records`, which must be ordered oldest first, and the
-    /// metadata in `point`. Like [`restore`](little_raft::raw::RawStateMachine::restore), it takes
+    /// metadata in `point`. Like [`restore`](littleraft::raw::RawStateMachine::restore), it takes
     /// effect at the next commit.
     ///
     /// # Errors

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use little_raft_api::etcdserverpb::range_request::SortTarget;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{RangeRequest, TxnRequest};
+use littleraft_api::etcdserverpb::range_request::SortTarget;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{RangeRequest, TxnRequest};
 
 use super::check::keys_of_kept_values;
 use super::checkpoint::NEVER_COMPACTED;

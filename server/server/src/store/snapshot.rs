@@ -7,7 +7,7 @@
 
 use std::io::{self, Read, Write};
 
-use little_raft::raw::Snapshot;
+use littleraft::raw::Snapshot;
 
 use super::checkpoint::Checkpoint;
 use super::disk::DiskView;

@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use little_raft::raw::{LogId, Stager};
+use littleraft::raw::{LogId, Stager};
 
 use super::disk::Disk;
 use super::error::StoreError;

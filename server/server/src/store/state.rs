@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use little_raft::raw::{LibraryState, LogId};
+use littleraft::raw::{LibraryState, LogId};
 
 use super::checkpoint::{Checkpoint, NEVER_COMPACTED};
 use super::disk::{Disk, DiskView};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft::status::Event;
-use little_raft_dashboard::frame::ReplicaMetrics;
+use littleraft::status::Event;
+use littleraft_dashboard::frame::ReplicaMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum number of latency samples per second, which is enough for representative statistics.

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use futures_util::{Stream, StreamExt};
-use little_raft::cluster::{Member, ReplicaId, Role};
-use little_raft::status::{Event, Follower, State, Status};
-use little_raft_dashboard::feed::{FrameFeed, now};
-use little_raft_dashboard::frame::{self, Frame, Log, MemberRole, PageEvent, Replica, Timer};
+use littleraft::cluster::{Member, ReplicaId, Role};
+use littleraft::status::{Event, Follower, State, Status};
+use littleraft_dashboard::feed::{FrameFeed, now};
+use littleraft_dashboard::frame::{self, Frame, Log, MemberRole, PageEvent, Replica, Timer};
 use tokio::sync::{Notify, watch};
 
 use self::figures::Samples;

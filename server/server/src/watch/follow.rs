@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 use tonic::Status;
 
 use super::hub::Hub;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use interavl::IntervalTree;
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 use tokio::sync::watch;
 use tonic::Status;
 

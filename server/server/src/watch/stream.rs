@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::unfold;
-use little_raft_api::etcdserverpb::watch_create_request::FilterType;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::watch_create_request::FilterType;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 use prost::Message;
 use tokio::time::{Instant, Interval, interval_at};
 use tonic::codegen::tokio_stream;

@@ -1,8 +1,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
-use little_raft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 
 use super::hub::Hub;
 use super::mailbox::Mailbox;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use little_raft_cli::demo::client::Client;
+use littleraft_cli::demo::client::Client;
 use tokio::task::JoinHandle;
 use tonic::Status;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_history::{Call, Operation, check};
+use littleraft_history::{Call, Operation, check};
 
 use crate::cluster::{COUNT, Cluster};
 use crate::common::TestDir;
@@ -81,7 +81,7 @@ impl Recorder {
         place: usize,
         call: Call,
         called: Duration,
-        found: Option<little_raft_history::Held>,
+        found: Option<littleraft_history::Held>,
     ) -> Operation {
         Operation {
             client: place as u64,

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, request_op, response_op,
 };
-use little_raft_api::mvccpb::KeyValue;
-use little_raft_cli::demo::client::{Client, Outcome, timed};
-use little_raft_history::{Call, Held};
+use littleraft_api::mvccpb::KeyValue;
+use littleraft_cli::demo::client::{Client, Outcome, timed};
+use littleraft_history::{Call, Held};
 use tonic::Status;
 use tonic::transport::Channel;
 

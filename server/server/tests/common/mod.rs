@@ -13,10 +13,10 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_cli::demo::client::Client;
-use little_raft_launcher::{MemberFlags, Process};
-pub use little_raft_launcher::{TestDir, free_port, free_url};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_cli::demo::client::Client;
+use littleraft_launcher::{MemberFlags, Process};
+pub use littleraft_launcher::{TestDir, free_port, free_url};
 use tonic::transport::Channel;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");

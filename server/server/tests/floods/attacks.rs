@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream;
-use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
+use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

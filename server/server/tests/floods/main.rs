@@ -13,8 +13,8 @@ mod hostile;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 

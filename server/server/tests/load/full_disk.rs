@@ -4,10 +4,10 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_cli::demo::client::Outcome;
-use little_raft_cli::demo::replicas::COUNT;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_cli::demo::client::Outcome;
+use littleraft_cli::demo::replicas::COUNT;
 use tonic::Code;
 
 use crate::concurrency::block_on;

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use little_raft_cli::demo::client::Client;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use littleraft_cli::demo::client::Client;
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft_cli::demo::replicas::{COUNT, SLOTS, State};
-use little_raft_cli::demo::writer::Writer;
+use littleraft_cli::demo::replicas::{COUNT, SLOTS, State};
+use littleraft_cli::demo::writer::Writer;
 
 use crate::concurrency::block_on;
 use crate::three::change::Change;

@@ -1,10 +1,10 @@
 //! Renewal of many leases through a follower.
 
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use little_raft_cli::demo::replicas::COUNT;
+use littleraft_cli::demo::replicas::COUNT;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 

@@ -6,12 +6,12 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::mvccpb::KeyValue;
-use little_raft_cli::demo::ledger::Ledger;
-use little_raft_cli::demo::replicas::COUNT;
-use little_raft_cli::demo::writer::Writer;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::mvccpb::KeyValue;
+use littleraft_cli::demo::ledger::Ledger;
+use littleraft_cli::demo::replicas::COUNT;
+use littleraft_cli::demo::writer::Writer;
 use tonic::{Code, Status};
 
 use crate::common::{Server, disable_elections, free_url};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::request_op::Request as Op;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::request_op::Request as Op;
+use littleraft_api::etcdserverpb::{
     PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
 };
 use tokio::task::JoinSet;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{CompactionRequest, PutRequest, RequestOp, TxnRequest};
-use little_raft_cli::demo::client::{Client, Outcome};
-use little_raft_cli::demo::replicas::COUNT;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{CompactionRequest, PutRequest, RequestOp, TxnRequest};
+use littleraft_cli::demo::client::{Client, Outcome};
+use littleraft_cli::demo::replicas::COUNT;
 use tokio::task::JoinHandle;
 use tonic::Status;
 

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::SystemTime;
 
-use little_raft_archive::time::Utc;
+use littleraft_archive::time::Utc;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::backup::{identity, logged, remove_data};
@@ -321,7 +321,7 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
             .contains("still accepts writes: request to object store")
     });
     let is_shown =
-        |replica: &little_raft_dashboard::frame::Replica| replica.archive_behind_since.is_some();
+        |replica: &littleraft_dashboard::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
         frames(&page, "")
             .take(600)

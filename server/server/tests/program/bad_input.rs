@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
-use little_raft_cli::demo::client::Outcome;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_cli::demo::client::Outcome;
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use little_raft_api::authpb::Permission;
-use little_raft_api::election::election_client::ElectionClient;
-use little_raft_api::election::{CampaignRequest, LeaderKey, ProclaimRequest};
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::cluster_client::ClusterClient;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::*;
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::lock::{LockRequest, UnlockRequest};
+use littleraft_api::authpb::Permission;
+use littleraft_api::election::election_client::ElectionClient;
+use littleraft_api::election::{CampaignRequest, LeaderKey, ProclaimRequest};
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::*;
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::lock::{LockRequest, UnlockRequest};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 

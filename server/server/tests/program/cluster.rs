@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
 use crate::common::{Server, disable_elections, free_url};
@@ -156,9 +156,9 @@ fn a_replica_listens_on_all_its_peer_urls() {
     block_on(count(&server));
     let received = [first, second].map(|url| {
         let address = url.trim_start_matches("http://");
-        let transport = little_raft::cluster::TcpCluster::new(Vec::new(), None);
+        let transport = littleraft::cluster::TcpCluster::new(Vec::new(), None);
         let status =
-            little_raft::status::PeerProbe::new(transport).status(&[address.into()], TIMEOUT);
+            littleraft::status::PeerProbe::new(transport).status(&[address.into()], TIMEOUT);
         status.first().expect("server should respond").cluster
     });
     assert_eq!(received[0], received[1]);

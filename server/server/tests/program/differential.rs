@@ -7,11 +7,11 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::TargetUnion;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::response_op::Response;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::TargetUnion;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, ResponseOp, TxnRequest,
 };

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 
 use clap::Args;
-use little_raft_server::config::{EtcdFlags, ServeArgs};
+use littleraft_server::config::{EtcdFlags, ServeArgs};
 
 use crate::bound::{self, block_on};
 use crate::common::{Server, http};

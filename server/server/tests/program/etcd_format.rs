@@ -4,17 +4,17 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot as _};
-use little_raft_api::authpb::Permission;
-use little_raft_api::etcdserverpb::{
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot as _};
+use littleraft_api::authpb::Permission;
+use littleraft_api::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest,
 };
-use little_raft_server::backup::etcd::{Snapshot, write};
-use little_raft_server::backup::{Backup, BackupArgs};
-use little_raft_server::command::EnableAuth;
-use little_raft_server::command::command::Kind;
-use little_raft_server::store::{Record, Revision, SnapshotReader, Store, encode};
+use littleraft_server::backup::etcd::{Snapshot, write};
+use littleraft_server::backup::{Backup, BackupArgs};
+use littleraft_server::command::EnableAuth;
+use littleraft_server::command::command::Kind;
+use littleraft_server::store::{Record, Revision, SnapshotReader, Store, encode};
 
 use crate::common::TestDir;
 
@@ -116,7 +116,7 @@ fn store_round_trips_through_etcd_format() {
             (point.revision, point.compacted),
             (before.revision, before.compacted)
         );
-        let leases = |of: &little_raft_server::store::Checkpoint| {
+        let leases = |of: &littleraft_server::store::Checkpoint| {
             let leases = of
                 .registry
                 .leases

@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{
     DeleteRangeRequest, HashKvRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
 use serde_json::Value;
@@ -41,8 +41,8 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
 
     // Users, passwords and permissions are preserved.
     let mut ours = Server::ours_with(&named);
-    let little_raft = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
-    let restored = restore(&little_raft, &[&from_etcd], &mut ours);
+    let littleraft = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
+    let restored = restore(&littleraft, &[&from_etcd], &mut ours);
     assert!(
         restored.contains("only if etcd has accepted no writes since"),
         "{restored}"
@@ -90,7 +90,7 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     soon(url, &["compaction", "900", "--physical"]);
     let again = file("again");
     soon(url, &["snapshot", "save", &again]);
-    restore(&little_raft, &[&again, "--bump-revision=1000"], &mut ours);
+    restore(&littleraft, &[&again, "--bump-revision=1000"], &mut ours);
     let newest = |server: &Server| soon(&server.client_url, &["get", "", "--prefix"]);
     assert_eq!(newest(&ours), newest(&second));
     let revision = ctl::revision(url);

@@ -203,7 +203,7 @@ fn gateway_responses_match_etcd() {
 impl Server {
     /// Waits until the server has a leader.
     async fn serves(&self) {
-        let request = little_raft_api::etcdserverpb::RangeRequest {
+        let request = littleraft_api::etcdserverpb::RangeRequest {
             key: "key".into(),
             ..Default::default()
         };

@@ -6,12 +6,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use little_raft::raw::DurableStateMachine;
-use little_raft::testing::remote_peers;
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_node::{Corruption, Repairer};
-use little_raft_server::command::command::Kind;
-use little_raft_server::store::{Store, encode};
+use littleraft::raw::DurableStateMachine;
+use littleraft::testing::remote_peers;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_node::{Corruption, Repairer};
+use littleraft_server::command::command::Kind;
+use littleraft_server::store::{Store, encode};
 
 use crate::common::{Server, http};
 use crate::ctl::{ctl, members, soon, until};

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::lock::{LockRequest, UnlockRequest};
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::lock::{LockRequest, UnlockRequest};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;

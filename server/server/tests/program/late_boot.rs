@@ -5,7 +5,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 use tonic::Code;
 
 use crate::bound::{BOUND, block_on};

@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-use little_raft_api::election::election_client::ElectionClient;
-use little_raft_api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::election::election_client::ElectionClient;
+use littleraft_api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest,
 };
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::lock::{LockRequest, UnlockRequest};
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::lock::{LockRequest, UnlockRequest};
 use tokio::time::{sleep, timeout};
 use tonic::Response;
 use tonic::codegen::tokio_stream;

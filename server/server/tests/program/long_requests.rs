@@ -1,6 +1,6 @@
 //! The memory use of requests that read many keys.
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::common::Server;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
-use little_raft_api::health::HealthCheckRequest;
-use little_raft_api::health::health_check_response::ServingStatus;
-use little_raft_api::health::health_client::HealthClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
+use littleraft_api::health::HealthCheckRequest;
+use littleraft_api::health::health_check_response::ServingStatus;
+use littleraft_api::health::health_client::HealthClient;
 use tonic::Code;
 
 use crate::bound::block_on;

@@ -9,9 +9,9 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
 use clap::Args;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use little_raft_server::config::ServeArgs;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use littleraft_server::config::ServeArgs;
 
 use crate::bound::{self, BOUND, block_on};
 use crate::common::skipped::skipped;

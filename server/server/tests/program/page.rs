@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use little_raft_dashboard::frame::{Condition, Frame, State};
+use littleraft_dashboard::frame::{Condition, Frame, State};
 
 use crate::common::{Server, free_port, http};
 use crate::ctl::{ctl, soon};

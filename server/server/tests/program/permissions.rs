@@ -7,20 +7,20 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use bytes::{Buf, BufMut, Bytes};
-use little_raft_api::authpb::Permission;
-use little_raft_api::authpb::permission::Type;
-use little_raft_api::election::{
+use littleraft_api::authpb::Permission;
+use littleraft_api::authpb::permission::Type;
+use littleraft_api::election::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use little_raft_api::etcdserverpb::alarm_request::AlarmAction;
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::request_op::Request as Op;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::*;
-use little_raft_api::health::HealthCheckRequest;
-use little_raft_api::lock::{LockRequest, UnlockRequest};
+use littleraft_api::etcdserverpb::alarm_request::AlarmAction;
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::request_op::Request as Op;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::*;
+use littleraft_api::health::HealthCheckRequest;
+use littleraft_api::lock::{LockRequest, UnlockRequest};
 use prost::Message;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};

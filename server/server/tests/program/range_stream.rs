@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::time::timeout;
 use tonic::Code;
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::cluster::leader;

@@ -6,9 +6,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{
     AlarmRequest, AlarmType, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use prost::Message;
@@ -296,7 +296,7 @@ fn quota_rejects_puts_but_allows_other_requests() {
             .header
             .expect("response should have a header")
             .revision;
-        let compact = little_raft_api::etcdserverpb::CompactionRequest {
+        let compact = littleraft_api::etcdserverpb::CompactionRequest {
             revision,
             physical: true,
         };

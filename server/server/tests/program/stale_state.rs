@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 

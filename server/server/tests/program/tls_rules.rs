@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use little_raft_net::trust::pem::{certificates, key};
-use little_raft_net::trust::{Trust, provider_with};
+use littleraft_net::trust::pem::{certificates, key};
+use littleraft_net::trust::{Trust, provider_with};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 

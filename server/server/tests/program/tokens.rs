@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use little_raft_api::etcdserverpb::auth_client::AuthClient;
-use little_raft_api::etcdserverpb::{AuthenticateRequest, RangeRequest};
+use littleraft_api::etcdserverpb::auth_client::AuthClient;
+use littleraft_api::etcdserverpb::{AuthenticateRequest, RangeRequest};
 use serde_json::json;
 use tonic::{Code, Request};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::maintenance_client::MaintenanceClient;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use tokio::task::JoinSet;
 
 use crate::bound::block_on;

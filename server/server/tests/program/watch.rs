@@ -5,20 +5,20 @@
 use std::path::Path;
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::watch_create_request::FilterType;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::watch_create_request::FilterType;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseKeepAliveRequest, PutRequest, RequestOp,
     TxnRequest, WatchCancelRequest, WatchCreateRequest, WatchResponse,
 };
-use little_raft_api::health::HealthCheckRequest;
-use little_raft_api::health::health_client::HealthClient;
-use little_raft_api::lock::LockRequest;
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::mvccpb::Event;
-use little_raft_cli::demo::client::Outcome;
+use littleraft_api::health::HealthCheckRequest;
+use littleraft_api::health::health_client::HealthClient;
+use littleraft_api::lock::LockRequest;
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::mvccpb::Event;
+use littleraft_cli::demo::client::Outcome;
 
 use crate::bound::block_on;
 use crate::common::skipped::skipped;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
 use crate::bound::{block_on, output};

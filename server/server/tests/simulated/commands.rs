@@ -1,17 +1,17 @@
 //! Generates random client commands.
 
 use bytes::Bytes;
-use little_raft_api::authpb::Permission;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::Permission;
+use littleraft_api::etcdserverpb::{
     AuthDisableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserDeleteRequest,
     AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, CompactionRequest, DeleteRangeRequest,
     LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
 };
-use little_raft_server::command::command::Kind;
-use little_raft_server::command::{Caller, EnableAuth, RaiseRevision};
-use little_raft_server::store::encode_for;
-use little_raft_sim::Chance;
+use littleraft_server::command::command::Kind;
+use littleraft_server::command::{Caller, EnableAuth, RaiseRevision};
+use littleraft_server::store::encode_for;
+use littleraft_sim::Chance;
 
 use crate::model::Model;
 

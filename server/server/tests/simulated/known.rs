@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use little_raft::raw::RawStateMachine;
-use little_raft_server::store::Store;
+use littleraft::raw::RawStateMachine;
+use littleraft_server::store::Store;
 
 use crate::model::Model;
 

@@ -22,20 +22,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, mem};
 
-use little_raft::Context;
-use little_raft::error::{ProposeError, UnknownCause};
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
-use little_raft_api::etcdserverpb::LeaseGrantRequest;
-use little_raft_server::command::command::Kind;
-use little_raft_server::command::{Command, to_unix_nanos};
-use little_raft_server::serve::lessor::Lessor;
-use little_raft_server::store::{
+use littleraft_api::etcdserverpb::LeaseGrantRequest;
+use littleraft_server::command::command::Kind;
+use littleraft_server::command::{Command, to_unix_nanos};
+use littleraft_server::serve::lessor::Lessor;
+use littleraft_server::store::{
     AuthRejection, PendingResponse, Reader, Rejection, Store, StoreView, encode,
 };
-use little_raft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
-use little_raft_wal::{Disk, DiskFile};
+use littleraft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
+use littleraft_wal::{Disk, DiskFile};
 use prost::Message;
 
 use crate::known::KnownStates;

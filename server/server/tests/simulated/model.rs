@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use little_raft_api::authpb::permission::Type;
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::mvccpb::event::EventType;
-use little_raft_api::mvccpb::{Event, KeyValue};
-use little_raft_server::command::Caller;
-use little_raft_server::command::command::Kind;
+use littleraft_api::authpb::permission::Type;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::mvccpb::event::EventType;
+use littleraft_api::mvccpb::{Event, KeyValue};
+use littleraft_server::command::Caller;
+use littleraft_server::command::command::Kind;
 
 /// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

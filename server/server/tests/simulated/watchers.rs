@@ -10,9 +10,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft_api::mvccpb::Event;
-use little_raft_server::store::{EventFilter, Reader};
-use little_raft_server::watch::{EventFollower, Hub};
+use littleraft_api::mvccpb::Event;
+use littleraft_server::store::{EventFilter, Reader};
+use littleraft_server::watch::{EventFollower, Hub};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 

@@ -1,8 +1,8 @@
 //! Expensive reads of the keys with the prefix `many/`.
 
-use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
 use crate::common::Server;

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::watch_client::WatchClient;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::watch_client::WatchClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use tokio::sync::mpsc::{Sender, channel};

@@ -35,7 +35,7 @@ fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a
 /// Returns the library's doc comments without the hidden lines of their doctests.
 fn doc_comments() -> String {
     let crates = [
-        "library/little-raft/src",
+        "library/littleraft/src",
         "library/engine/src",
         "library/tools/src",
     ];
@@ -91,7 +91,7 @@ fn wire_format_document_matches_the_codec() {
     let sources = [
         "library/core/src/message.rs",
         "library/core/src/codec/fields.rs",
-        "library/little-raft/src/client/request.rs",
+        "library/littleraft/src/client/request.rs",
     ];
     for path in sources {
         let code = read(path);

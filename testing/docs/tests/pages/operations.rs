@@ -114,7 +114,7 @@ fn server_sources() -> String {
         "server/server",
         "server/cli",
         "server/common",
-        "library/little-raft",
+        "library/littleraft",
         "library/engine",
         "library/node",
         "library/tools",

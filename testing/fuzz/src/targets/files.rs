@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arbtest::arbitrary::{Result, Unstructured};
-use little_raft_core::{HardState, LogId, Member, ReplicaId, Write};
-use little_raft_sim::SimDisk;
-use little_raft_wal::{Bootstrap, OfflineWal, Options, Rewrite, SnapshotStore, Wal};
+use littleraft_core::{HardState, LogId, Member, ReplicaId, Write};
+use littleraft_sim::SimDisk;
+use littleraft_wal::{Bootstrap, OfflineWal, Options, Rewrite, SnapshotStore, Wal};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::{
+use littleraft_core::{
     Codec, Entry, HardState, Identity, Membership, Message, Proposal, SnapshotMeta,
 };
 

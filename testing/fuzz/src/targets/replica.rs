@@ -1,7 +1,7 @@
 //! A target that feeds arbitrary peer messages to the Raft core, in arbitrary order.
 
 use arbtest::arbitrary::{Result, Unstructured};
-use little_raft_core::{
+use littleraft_core::{
     Config, Identity, Input, LogId, Member, Membership, Message, Now, Raft, ReplicaId, Restored,
     SnapshotMeta,
 };

@@ -2,10 +2,10 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId};
-use little_raft_api::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
-use little_raft_server::command::{Caller, Command};
-use little_raft_server::store::{
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
+use littleraft_server::command::{Caller, Command};
+use littleraft_server::store::{
     Store, StoreError, check_put, check_range, check_txn, encode, put_cost, reads_only,
     serializable, txn_cost,
 };

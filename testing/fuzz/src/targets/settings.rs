@@ -2,8 +2,8 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use clap::Parser;
-use little_raft_cli::client::parse_txn;
-use little_raft_server::config::{Config, ServeArgs};
+use littleraft_cli::client::parse_txn;
+use littleraft_server::config::{Config, ServeArgs};
 
 use crate::memory::within;
 use crate::mutate::mutate;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
-use little_raft_api::etcdserverpb::RangeRequest;
-use little_raft_server::store::{Store, encode};
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_api::etcdserverpb::RangeRequest;
+use littleraft_server::store::{Store, encode};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 use crate::memory::within;

@@ -4,9 +4,9 @@ use std::io::{self, Read};
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use little_raft_core::{Codec, Message};
-use little_raft_net::Options;
-use little_raft_net::fuzzing::{answer, frame, frames, greeting, read_answer, read_greeting};
+use littleraft_core::{Codec, Message};
+use littleraft_net::Options;
+use littleraft_net::fuzzing::{answer, frame, frames, greeting, read_answer, read_greeting};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
@@ -40,7 +40,7 @@ pub fn run_frames(u: &mut Unstructured<'_>) -> Result<()> {
 fn read_all(
     source: &mut ShortReads<'_>,
     bytes: usize,
-) -> std::result::Result<Vec<Bytes>, little_raft_net::Reason> {
+) -> std::result::Result<Vec<Bytes>, littleraft_net::Reason> {
     let bound = MAX_AMPLIFICATION * bytes + SLACK_BYTES;
     within(bound, || frames(source, &Options::default()))
 }

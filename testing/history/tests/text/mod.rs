@@ -1,7 +1,7 @@
 //! Parses histories from text. For example, `a 0 9 swap 1 2 = 1` is a swap by client `a` that was
 //! invoked at time 0 and completed at time 9.
 
-use little_raft_history::{Call, Held, Operation};
+use littleraft_history::{Call, Held, Operation};
 
 pub fn parse(rows: &[&str]) -> Vec<Operation> {
     rows.iter().map(|row| operation(row)).collect()

@@ -6,15 +6,15 @@ use std::io::{self, Read};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use little_raft::Context;
-use little_raft::cluster::{Membership, Message};
-use little_raft::error::{ProposeError, ReadError, StopReason};
-use little_raft::raw::{Bytes, Encoding, RawStateMachine};
-use little_raft_core::message::Body;
-use little_raft_core::{Now, Raft};
-use little_raft_engine::raw::Kind;
-use little_raft_engine::{EngineInput, ReadTask};
-use little_raft_node::{NodeInput, PeerReply, SharedStatus};
+use littleraft::Context;
+use littleraft::cluster::{Membership, Message};
+use littleraft::error::{ProposeError, ReadError, StopReason};
+use littleraft::raw::{Bytes, Encoding, RawStateMachine};
+use littleraft_core::message::Body;
+use littleraft_core::{Now, Raft};
+use littleraft_engine::raw::Kind;
+use littleraft_engine::{EngineInput, ReadTask};
+use littleraft_node::{NodeInput, PeerReply, SharedStatus};
 
 use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;
@@ -24,7 +24,7 @@ use super::progress::Progress;
 use super::replica::{Part, Replica, StepOutput};
 use crate::random::Random;
 
-/// A placeholder for a witness's state machine, like [`little_raft::cluster::Witness`], but with
+/// A placeholder for a witness's state machine, like [`littleraft::cluster::Witness`], but with
 /// the response type of the full replicas.
 pub(super) struct WitnessMachine<M>(pub(super) PhantomData<fn(M)>);
 

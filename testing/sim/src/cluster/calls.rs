@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::error::{ProposeError, UnknownCause};
-use little_raft::raw::RawStateMachine;
+use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::ledger::{Incarnation, Ledger};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::Pending;
-use little_raft::error::{ProposeError, ReadError, UnknownCause};
-use little_raft::raw::{Bytes, RawStateMachine};
-use little_raft::request::{RequestId, Session};
-use little_raft_core::{Codec, EntryKind};
-use little_raft_engine::{EngineInput, Responder, SessionCommand, Submission, Waiter};
+use littleraft::Pending;
+use littleraft::error::{ProposeError, ReadError, UnknownCause};
+use littleraft::raw::{Bytes, RawStateMachine};
+use littleraft::request::{RequestId, Session};
+use littleraft_core::{Codec, EntryKind};
+use littleraft_engine::{EngineInput, Responder, SessionCommand, Submission, Waiter};
 
 use super::calls::{Call, check_order};
 use super::history::History;

@@ -5,11 +5,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::message::Body;
-use little_raft_core::{Change, Now};
-use little_raft_wal::CorruptDirectory;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::message::Body;
+use littleraft_core::{Change, Now};
+use littleraft_wal::CorruptDirectory;
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;

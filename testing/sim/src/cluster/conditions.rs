@@ -2,10 +2,10 @@
 
 use std::fmt::Debug;
 
-use little_raft::Pending;
-use little_raft::cluster::{Member, Membership, Role};
-use little_raft::error::MembersError;
-use little_raft::raw::RawStateMachine;
+use littleraft::Pending;
+use littleraft::cluster::{Member, Membership, Role};
+use littleraft::error::MembersError;
+use littleraft::raw::RawStateMachine;
 
 use super::world::World;
 

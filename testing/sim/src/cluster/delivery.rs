@@ -2,10 +2,10 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::Message;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::message::Body;
-use little_raft_engine::EngineInput;
+use littleraft::cluster::Message;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::message::Body;
+use littleraft_engine::EngineInput;
 
 use super::fault::Fault;
 use super::world::{SimEvent, World};

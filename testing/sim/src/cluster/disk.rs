@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use little_raft_wal::{Disk, DiskFile, DiskLock};
+use littleraft_wal::{Disk, DiskFile, DiskLock};
 
 use crate::random::{Random, mix};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft::config::Timing;
-use little_raft_core::Config;
+use littleraft::config::Timing;
+use littleraft_core::Config;
 
 use crate::clock::{MICRO, MILLI};
 use crate::random::Random;

@@ -2,9 +2,9 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::Message;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::Codec;
+use littleraft::cluster::Message;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::Codec;
 
 use super::world::{SimEvent, World};
 

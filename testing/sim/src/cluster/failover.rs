@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::calls::Call;
 use super::fault::Fault;

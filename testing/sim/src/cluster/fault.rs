@@ -152,7 +152,7 @@ impl Fault {
 /// A set of faults: `all`, `none`, or names separated by commas.
 ///
 /// ```
-/// let faults: little_raft_sim::Faults = "kill,power-cut".parse().unwrap();
+/// let faults: littleraft_sim::Faults = "kill,power-cut".parse().unwrap();
 /// assert_eq!(faults.to_string(), "kill,power-cut");
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use little_raft::Context;
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::Context;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
 use crate::{Options, Report, Simulation};
 

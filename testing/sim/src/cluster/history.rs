@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use little_raft_history::{Call, Held, Operation, check};
+use littleraft_history::{Call, Held, Operation, check};
 
 use super::ledger::Ledger;
 use crate::report::Violation;
@@ -95,7 +95,7 @@ fn operation(client: usize, call: Call, called: u64, ended: Option<u64>, found: 
 }
 
 /// Trims the history to the operations around the violation.
-fn with_context(mut violation: little_raft_history::Violation) -> Violation {
+fn with_context(mut violation: littleraft_history::Violation) -> Violation {
     violation.history.truncate(violation.at + OPERATIONS_SHOWN);
     let before = violation.at.saturating_sub(OPERATIONS_SHOWN);
     violation.history.drain(..before);
@@ -108,7 +108,7 @@ fn with_context(mut violation: little_raft_history::Violation) -> Violation {
 
 #[cfg(test)]
 mod tests {
-    use little_raft::raw::Bytes;
+    use littleraft::raw::Bytes;
 
     use super::super::ledger::{Applied, Incarnation};
     use super::*;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::cluster::{Member, ReplicaId};
-use little_raft::raw::RawStateMachine;
-use little_raft::storage::Identity;
-use little_raft_core::{Entry, Now};
-use little_raft_engine::{ApplierConfig, EngineConfig};
-use little_raft_node::{ForeignPeers, MemberFileWriter};
+use littleraft::cluster::{Member, ReplicaId};
+use littleraft::raw::RawStateMachine;
+use littleraft::storage::Identity;
+use littleraft_core::{Entry, Now};
+use littleraft_engine::{ApplierConfig, EngineConfig};
+use littleraft_node::{ForeignPeers, MemberFileWriter};
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;

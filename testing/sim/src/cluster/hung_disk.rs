@@ -3,7 +3,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::World;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::message::{Body, RequestVote, VoteKind};
-use little_raft_core::{Change, Input, LogId, Role};
-use little_raft_engine::{ChangeRequest, EngineInput, Responder};
-use little_raft_node::NodeInput;
+use littleraft::cluster::ReplicaId;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::message::{Body, RequestVote, VoteKind};
+use littleraft_core::{Change, Input, LogId, Role};
+use littleraft_engine::{ChangeRequest, EngineInput, Responder};
+use littleraft_node::NodeInput;
 
 use super::conditions;
 use super::disk::Failure;

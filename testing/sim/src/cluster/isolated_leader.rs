@@ -4,7 +4,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI, SECOND};

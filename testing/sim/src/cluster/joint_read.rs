@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use little_raft::cluster::{ReplicaId, Role};
-use little_raft::config::Timing;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Change, Input};
-use little_raft_engine::EngineInput;
+use littleraft::cluster::{ReplicaId, Role};
+use littleraft::config::Timing;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Change, Input};
+use littleraft_engine::EngineInput;
 
 use super::fault::Fault;
 use super::world::World;

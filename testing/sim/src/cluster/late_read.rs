@@ -4,9 +4,9 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, Responder, TransferRequest};
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
+use littleraft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::fault::Fault;
 use super::world::World;

@@ -4,11 +4,11 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use little_raft::Pending;
-use little_raft::error::{ProposeError, ReadError};
-use little_raft::raw::RawStateMachine;
-use little_raft::status::State;
-use little_raft_engine::{EngineInput, ReadTask, Responder, Submission, Wait};
+use littleraft::Pending;
+use littleraft::error::{ProposeError, ReadError};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
+use littleraft_engine::{EngineInput, ReadTask, Responder, Submission, Wait};
 
 use super::probe::Probe;
 use super::world::{SimEvent, World};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft::raw::{Bytes, LogId};
+use littleraft::raw::{Bytes, LogId};
 
 use crate::report::Violation;
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use little_raft_core::Message;
-use little_raft_core::message::MessageClass;
+use littleraft_core::Message;
+use littleraft_core::message::MessageClass;
 
 use crate::clock::{MILLI, SECOND};
 use crate::random::Random;

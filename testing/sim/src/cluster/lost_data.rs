@@ -6,10 +6,10 @@ use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-use little_raft::cluster::{Membership, ReplicaId};
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Change, Member, Raft};
-use little_raft_node::Corruption as Found;
+use littleraft::cluster::{Membership, ReplicaId};
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Change, Member, Raft};
+use littleraft_node::Corruption as Found;
 
 use super::corruption::Corruption;
 use super::disk::{MACHINE_DIR, SimDisk};

@@ -70,7 +70,7 @@ use std::fmt::Debug;
 use std::ops::RangeInclusive;
 use std::{fmt, io};
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 pub use self::disk::SimDisk;
 pub use self::fault::Faults;
@@ -170,7 +170,7 @@ impl std::error::Error for Failed {}
 /// test and prints each event.
 ///
 /// ```
-/// # use little_raft::{Context, StateMachine};
+/// # use littleraft::{Context, StateMachine};
 /// #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
 /// struct Counter(u64);
 ///
@@ -184,7 +184,7 @@ impl std::error::Error for Failed {}
 ///     }
 /// }
 ///
-/// little_raft_sim::simulate(Counter::default, |chance| chance.below(10), 1..=3).unwrap();
+/// littleraft_sim::simulate(Counter::default, |chance| chance.below(10), 1..=3).unwrap();
 /// ```
 ///
 /// To check your own invariants, add assertions to `apply`. The following state machine fails
@@ -192,7 +192,7 @@ impl std::error::Error for Failed {}
 ///
 /// ```
 /// # use std::time::SystemTime;
-/// # use little_raft::{Context, StateMachine};
+/// # use littleraft::{Context, StateMachine};
 /// #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
 /// struct Newest(Option<SystemTime>);
 ///
@@ -205,7 +205,7 @@ impl std::error::Error for Failed {}
 ///     }
 /// }
 ///
-/// let failed = little_raft_sim::simulate(Newest::default, |_| (), 1..=200);
+/// let failed = littleraft_sim::simulate(Newest::default, |_| (), 1..=200);
 /// let failed = failed.expect_err("each replica has its own clock");
 /// assert!(failed.to_string().contains("not deterministic"));
 /// ```

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use little_raft::Pending;
-use little_raft::cluster::{Membership, Message};
-use little_raft::error::MembersError;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::Change;
-use little_raft_engine::{ChangeRequest, EngineInput, Responder, check_expected, may_be_expected};
+use littleraft::Pending;
+use littleraft::cluster::{Membership, Message};
+use littleraft::error::MembersError;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::Change;
+use littleraft_engine::{ChangeRequest, EngineInput, Responder, check_expected, may_be_expected};
 
 use super::any_replica::AnyReplica;
 use super::fault::Fault;
@@ -197,7 +197,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let request = ChangeRequest {
             changes: vec![Change::Add(joiner)],
             if_version: None,
-            timeout: little_raft_engine::JOIN_TIMEOUT,
+            timeout: littleraft_engine::JOIN_TIMEOUT,
             awaits_voters: false,
             answer,
         };

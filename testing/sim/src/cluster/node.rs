@@ -6,14 +6,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::config::BootstrapOptions;
-use little_raft::error::{StartError, StorageError};
-use little_raft::raw::RawStateMachine;
-use little_raft::storage::Storage;
-use little_raft_core::{Config, Member, Now, ReplicaId};
-use little_raft_engine::event::Observer;
-use little_raft_engine::{Engine, EngineConfig, StartingReplica, Workers};
-use little_raft_node::{
+use littleraft::config::BootstrapOptions;
+use littleraft::error::{StartError, StorageError};
+use littleraft::raw::RawStateMachine;
+use littleraft::storage::Storage;
+use littleraft_core::{Config, Member, Now, ReplicaId};
+use littleraft_engine::event::Observer;
+use littleraft_engine::{Engine, EngineConfig, StartingReplica, Workers};
+use littleraft_node::{
     Bootstrap, Corruption, Host, Job, MemberFileWriter, Node, NodeInput, PeerReply, Peers,
     Settings, SharedStatus, Step, others_form_majority,
 };

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{SimEvent, World};
@@ -137,7 +137,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.checks.members();
         let belongs = |id: &&u64| {
             members
-                .member(little_raft::cluster::ReplicaId(**id))
+                .member(littleraft::cluster::ReplicaId(**id))
                 .is_some()
         };
         let running = well.iter().filter(belongs);

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Member, Membership};
-use little_raft_node::{Demotion, PeerReply, Peers, RepairError};
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Member, Membership};
+use littleraft_node::{Demotion, PeerReply, Peers, RepairError};
 
 use super::any_replica::AnyReplica;
 use super::disk_faults::is_foreign;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
-use little_raft::Context;
-use little_raft::raw::{Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager};
-use little_raft_core::Codec;
-use little_raft_engine::raw::Kind;
-use little_raft_wal::Disk;
+use littleraft::Context;
+use littleraft::raw::{Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager};
+use littleraft_core::Codec;
+use littleraft_engine::raw::Kind;
+use littleraft_wal::Disk;
 
 use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};

@@ -1,6 +1,6 @@
 //! A summary of a replica's state.
 
-use little_raft_core::{Raft, ReplicaId, State};
+use littleraft_core::{Raft, ReplicaId, State};
 
 /// The part of the algorithm's state that the simulator reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

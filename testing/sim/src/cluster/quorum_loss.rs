@@ -7,8 +7,8 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
+use littleraft::raw::RawStateMachine;
+use littleraft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
 use super::disk::Failure;
 use super::world::World;

@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::Pending;
-use little_raft::cluster::ReplicaId;
-use little_raft::error::ReadError;
-use little_raft::raw::RawStateMachine;
-use little_raft_engine::{ReadTask, Responder, Wait};
+use littleraft::Pending;
+use littleraft::cluster::ReplicaId;
+use littleraft::error::ReadError;
+use littleraft::raw::RawStateMachine;
+use littleraft_engine::{ReadTask, Responder, Wait};
 
 use super::clients::Operation;
 use super::probe::Probe;

@@ -9,11 +9,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::cluster::MemoryCluster;
-use little_raft::error::ProposeError;
-use little_raft::{Pending, Replica};
-use little_raft_node::WalStorage;
-use little_raft_wal::Options;
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::ProposeError;
+use littleraft::{Pending, Replica};
+use littleraft_node::WalStorage;
+use littleraft_wal::Options;
 
 use super::disk::{Failure, SimDisk};
 use super::histogram::Histogram;

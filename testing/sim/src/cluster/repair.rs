@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use little_raft::Pending;
-use little_raft::config::RepairOptions;
-use little_raft::error::MembersError;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Change, Membership, ReplicaId};
-use little_raft_engine::{ChangeRequest, EngineInput, Responder};
-use little_raft_node::{Corruption, RepairError, Repairer, Step};
+use littleraft::Pending;
+use littleraft::config::RepairOptions;
+use littleraft::error::MembersError;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Change, Membership, ReplicaId};
+use littleraft_engine::{ChangeRequest, EngineInput, Responder};
+use littleraft_node::{Corruption, RepairError, Repairer, Step};
 
 use super::any_replica::AnyReplica;
 use super::disk::{DATA_DIR, Failure, MACHINE_DIR, SimDisk};

@@ -8,21 +8,21 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::{io, mem};
 
 use bytes::Bytes;
-use little_raft::cluster::{Message, ReplicaId};
-use little_raft::error::{StopReason, StorageError};
-use little_raft::raw::RawStateMachine;
-use little_raft::status::{Campaign, Event, RaftEvent, State};
-use little_raft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
-use little_raft_core::message::SnapshotOutcome;
-use little_raft_core::{Entry, Input, Now, Raft};
-use little_raft_engine::storage::save;
-use little_raft_engine::{
+use littleraft::cluster::{Message, ReplicaId};
+use littleraft::error::{StopReason, StorageError};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::{Campaign, Event, RaftEvent, State};
+use littleraft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
+use littleraft_core::message::SnapshotOutcome;
+use littleraft_core::{Entry, Input, Now, Raft};
+use littleraft_engine::storage::save;
+use littleraft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
     FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
     SnapshotRead, Source, StoredChunk, Workers,
 };
-use little_raft_node::{Corruption, Job, Node, NodeInput, Running, WalStorage};
-use little_raft_wal::Options;
+use littleraft_node::{Corruption, Job, Node, NodeInput, Running, WalStorage};
+use littleraft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, SimDisk};

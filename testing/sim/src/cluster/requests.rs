@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::calls::Call;
 use super::disk_faults::Disks;

@@ -4,8 +4,8 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{SimEvent, World};

@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
-use little_raft::status::State;
-use little_raft_node::{Corruption, Job, NodeInput};
+use littleraft::cluster::ReplicaId;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
+use littleraft_node::{Corruption, Job, NodeInput};
 
 use super::checks::Step;
 use super::disk_faults::may_be_foreign;

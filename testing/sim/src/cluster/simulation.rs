@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::coverage_points::coverage;
 use super::disk::SimDisk;
@@ -50,7 +50,7 @@ impl Default for Options {
 /// A configurable version of [`simulate`](crate::simulate).
 ///
 /// ```
-/// use little_raft_sim::{Histogram, Simulation};
+/// use littleraft_sim::{Histogram, Simulation};
 ///
 /// let mut simulation = Simulation::new(Histogram::default, |chance| vec![chance.below(10) as u8]);
 /// simulation.options.faults = "kill,loss".parse().unwrap();

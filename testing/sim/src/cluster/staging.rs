@@ -4,8 +4,8 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use little_raft::raw::{LogId, Stager};
-use little_raft_wal::Disk;
+use littleraft::raw::{LogId, Stager};
+use littleraft_wal::Disk;
 
 use super::disk::{MACHINE_DIR, SimDisk};
 use crate::random::hash;

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::mem;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use super::replica::Part;
 use super::world::{SimEvent, World};

@@ -3,11 +3,11 @@
 use std::fmt::Debug;
 use std::io;
 
-use little_raft::error::StartError;
-use little_raft::raw::RawStateMachine;
-use little_raft_engine::identity::cluster_id;
-use little_raft_engine::raw::Kind;
-use little_raft_node::{Corruption, Step};
+use littleraft::error::StartError;
+use littleraft::raw::RawStateMachine;
+use littleraft_engine::identity::cluster_id;
+use littleraft_engine::raw::Kind;
+use littleraft_node::{Corruption, Step};
 
 use super::disk::{Failure, SimDisk};
 use super::fault::Fault;

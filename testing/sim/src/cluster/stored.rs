@@ -5,9 +5,9 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use little_raft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
-use little_raft_core::{Codec, DecodeError};
-use little_raft_wal::Disk;
+use littleraft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
+use littleraft_core::{Codec, DecodeError};
+use littleraft_wal::Disk;
 
 use super::disk::{MACHINE_DIR, SimDisk};
 use crate::random::hash;

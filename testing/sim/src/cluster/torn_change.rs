@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use little_raft::cluster::{Member, Membership, Role};
-use little_raft::raw::RawStateMachine;
+use littleraft::cluster::{Member, Membership, Role};
+use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;
 use super::world::{SimEvent, World};

@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use little_raft::Pending;
-use little_raft::cluster::ReplicaId;
-use little_raft::error::TransferError;
-use little_raft::raw::RawStateMachine;
-use little_raft_engine::{EngineInput, Responder, TransferRequest};
+use littleraft::Pending;
+use littleraft::cluster::ReplicaId;
+use littleraft::error::TransferError;
+use littleraft::raw::RawStateMachine;
+use littleraft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::world::World;
 

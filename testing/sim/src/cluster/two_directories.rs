@@ -6,9 +6,9 @@
 use std::fmt::Debug;
 use std::mem;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Change, Member, Message, ReplicaId, Role, State};
-use little_raft_engine::EngineInput;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Change, Member, Message, ReplicaId, Role, State};
+use littleraft_engine::EngineInput;
 
 use super::any_replica::AnyReplica;
 use super::disk::SimDisk;

@@ -3,9 +3,9 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
-use little_raft_node::{Corruption, NodeInput};
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
+use littleraft_node::{Corruption, NodeInput};
 
 use super::fault::Fault;
 use super::lost_data::{DataLoss, SNAPSHOTS_DIR};

@@ -3,9 +3,9 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::Change;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::Change;
 
 use super::fault::Fault;
 use super::lost_data::QUIET_NANOS;

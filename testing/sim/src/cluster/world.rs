@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
 
-use little_raft::cluster::{Member, Message, ReplicaId};
-use little_raft::config::Timing;
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Input, Leases};
-use little_raft_engine::EngineInput;
-use little_raft_engine::identity::cluster_id;
+use littleraft::cluster::{Member, Message, ReplicaId};
+use littleraft::config::Timing;
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Input, Leases};
+use littleraft_engine::EngineInput;
+use littleraft_engine::identity::cluster_id;
 
 use super::checks::Checks;
 use super::clients::{Clients, max_sessions};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use little_raft_benches::{Report, Spread};
+use littleraft_benches::{Report, Spread};
 use serde_json::Value;
 
 /// Runs both builds alternately. `before` is this benchmark's binary from another commit.

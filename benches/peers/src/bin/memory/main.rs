@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use little_raft_benches::{Options, Report, Spread};
+use littleraft_benches::{Options, Report, Spread};
 use tokio::runtime::{Builder, Runtime};
 
 /// The numbers of concurrent clients.

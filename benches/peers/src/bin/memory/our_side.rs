@@ -3,11 +3,11 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use little_raft::cluster::MemoryCluster;
-use little_raft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use little_raft::status::State;
-use little_raft::storage::MemoryStorage;
-use little_raft::{Context, Replica};
+use littleraft::cluster::MemoryCluster;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::status::State;
+use littleraft::storage::MemoryStorage;
+use littleraft::{Context, Replica};
 
 use crate::Client;
 

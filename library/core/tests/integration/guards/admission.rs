@@ -1,7 +1,7 @@
 //! Which data directories and incarnations a replica accepts messages from.
 
-use little_raft_core::message::{Body, RequestVote, VoteKind};
-use little_raft_core::{Change, LogId, Membership, Message, Proposal, ReplicaId, Role};
+use littleraft_core::message::{Body, RequestVote, VoteKind};
+use littleraft_core::{Change, LogId, Membership, Message, Proposal, ReplicaId, Role};
 
 use super::replica::{Replica, members, members_of, pre_vote, rebound};
 

@@ -1,7 +1,7 @@
 //! The evidence on which a duplicate cluster stops.
 
-use little_raft_core::message::Body;
-use little_raft_core::{InstanceId, Message, RaftEvent, ReplicaId};
+use littleraft_core::message::Body;
+use littleraft_core::{InstanceId, Message, RaftEvent, ReplicaId};
 
 use super::replica::{Effects, INSTANCE, Replica, empty_append, from, members, pre_vote};
 

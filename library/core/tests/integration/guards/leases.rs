@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_core::message::Body;
-use little_raft_core::{Input, Leases};
+use littleraft_core::message::Body;
+use littleraft_core::{Input, Leases};
 
 use super::replica::{MS, Replica, empty_append, from, members};
 

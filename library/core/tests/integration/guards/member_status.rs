@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use little_raft_core::message::{AppendEntries, Body};
-use little_raft_core::{Input, LogId, Membership, RaftEvent, ReplicaId, Vote};
+use littleraft_core::message::{AppendEntries, Body};
+use littleraft_core::{Input, LogId, Membership, RaftEvent, ReplicaId, Vote};
 
 use super::replica::{Replica, empty_append, from, members, members_of, pre_vote, rebound};
 

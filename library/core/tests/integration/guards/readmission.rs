@@ -1,7 +1,7 @@
 //! When a replica requests re-admission, and when the leader grants it.
 
-use little_raft_core::message::Body;
-use little_raft_core::{Input, InstanceId, LogId, Membership, Message, ReplicaId};
+use littleraft_core::message::Body;
+use littleraft_core::{Input, InstanceId, LogId, Membership, Message, ReplicaId};
 
 use super::replica::{
     INSTANCE, MS, Replica, empty_append, from, members, members_of, pre_vote, rebound,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_core::message::{
+use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
     VoteKind,
 };
-use little_raft_core::{
+use littleraft_core::{
     Codec, Config, Entry, EntryKind, HardState, Input, InstanceId, LogId, Member, Membership,
     Message, Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
 };

@@ -1,7 +1,7 @@
 //! How a leader acts on evidence that a replica was rolled back.
 
-use little_raft_core::message::{AppendEntriesReply, AppendOutcome, Body, Stamp};
-use little_raft_core::{LogId, Message, RaftEvent, ReplicaId, State, StepDown};
+use littleraft_core::message::{AppendEntriesReply, AppendOutcome, Body, Stamp};
+use littleraft_core::{LogId, Message, RaftEvent, ReplicaId, State, StepDown};
 
 use super::replica::{Replica, empty_append, from, members};
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{
+use littleraft_core::{
     Change, Entry, Input, Member, Membership, Now, Raft, Rejection, ReplicaId, Role,
 };
 

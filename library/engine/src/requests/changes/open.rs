@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use little_raft_core::{
+use littleraft_core::{
     Change, ChangeError, Entry, EntryKind, LogId, Member, Membership, Now, Proposal, Raft,
     Rejection,
 };

@@ -1,4 +1,4 @@
-use little_raft_core::{Config, Identity, Input, Member, Restored, SnapshotMeta, State};
+use littleraft_core::{Config, Identity, Input, Member, Restored, SnapshotMeta, State};
 
 use super::*;
 use crate::pending::{Pending, Wait};

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use little_raft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Fetch, Input, ReplicaId, SnapshotMeta};
+use littleraft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
+use littleraft_core::{Fetch, Input, ReplicaId, SnapshotMeta};
 
 use crate::error::StorageError;
 use crate::event::Observer;

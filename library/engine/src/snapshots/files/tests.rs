@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use little_raft_core::{LogId, Membership};
+use littleraft_core::{LogId, Membership};
 
 use super::*;
 use crate::memory_storage::MemoryStorage;

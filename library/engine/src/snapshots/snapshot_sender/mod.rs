@@ -18,8 +18,8 @@ mod window;
 
 use std::collections::BTreeMap;
 
-use little_raft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use little_raft_core::{Follower, LogId, ReplicaId};
+use littleraft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
+use littleraft_core::{Follower, LogId, ReplicaId};
 
 use self::window::Window;
 use crate::machine::applier::SourceRequest;

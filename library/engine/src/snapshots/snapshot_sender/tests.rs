@@ -3,8 +3,8 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use bytes::Bytes;
-use little_raft_core::SnapshotMeta;
-use little_raft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
+use littleraft_core::SnapshotMeta;
+use littleraft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
 
 use super::*;
 use crate::snapshots::source::{SnapshotLabel, Source};

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use little_raft_core::message::InstallSnapshot;
+use littleraft_core::message::InstallSnapshot;
 
 use crate::snapshots::source::ChunkReader;
 

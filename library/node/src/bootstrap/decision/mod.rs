@@ -1,10 +1,10 @@
 //! Decides what a starting replica does. `docs/explanation/recovery.md` has a table of the cases.
 
-use little_raft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
-use little_raft_engine::error::StartError;
-use little_raft_engine::identity::{canonical_address, cluster_id, token_hash};
-use little_raft_engine::persisted_meta;
-use little_raft_engine::raw::RawStateMachine;
+use littleraft_core::{Identity, InstanceId, Member, Membership, ReplicaId, SnapshotMeta};
+use littleraft_engine::error::StartError;
+use littleraft_engine::identity::{canonical_address, cluster_id, token_hash};
+use littleraft_engine::persisted_meta;
+use littleraft_engine::raw::RawStateMachine;
 
 use crate::peer::PeerReply;
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse,
     ResponseHeader,
 };

@@ -7,14 +7,14 @@ use std::io::{self, Write};
 use std::iter;
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::response_op::Response;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::response_op::Response;
+use littleraft_api::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, HashKvResponse, Member, MemberAddResponse,
     MemberListResponse, PutResponse, RangeResponse, ResponseHeader, StatusResponse, TxnResponse,
     WatchResponse,
 };
-use little_raft_api::group::TimingResponse;
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::group::TimingResponse;
+use littleraft_api::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::watch_calls::event_type;

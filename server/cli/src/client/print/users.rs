@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use little_raft_api::authpb::{Permission, permission::Type};
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::{Permission, permission::Type};
+use littleraft_api::etcdserverpb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,
     AuthUserListResponse,
 };

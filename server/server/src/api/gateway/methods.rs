@@ -1,6 +1,6 @@
 //! Maps gateway paths to gRPC methods.
 
-use little_raft_api::SCHEMA;
+use littleraft_api::SCHEMA;
 use prost_reflect::MethodDescriptor;
 use tonic::Status;
 

@@ -8,13 +8,13 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use little_raft::Context;
-use little_raft::raw::{
+use littleraft::Context;
+use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
-use little_raft_archive::time::Utc;
-use little_raft_archive::{Archive, RecoveryTarget, WallClock, WorkDir};
-use little_raft_cli::progress;
+use littleraft_archive::time::Utc;
+use littleraft_archive::{Archive, RecoveryTarget, WallClock, WorkDir};
+use littleraft_cli::progress;
 use prost::Message;
 
 use self::bursts::{Burst, Bursts, Cause};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use little_raft_api::authpb::{Permission, UserAddOptions};
+use littleraft_api::authpb::{Permission, UserAddOptions};
 use prost::Message;
 
 use super::page::Entry;

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::mvccpb::KeyValue;
 use prost::Message;
 
 use super::corrupt;

@@ -18,46 +18,46 @@ pub mod command {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
         #[prost(message, tag = "1")]
-        Put(::little_raft_api::etcdserverpb::PutRequest),
+        Put(::littleraft_api::etcdserverpb::PutRequest),
         #[prost(message, tag = "2")]
-        DeleteRange(::little_raft_api::etcdserverpb::DeleteRangeRequest),
+        DeleteRange(::littleraft_api::etcdserverpb::DeleteRangeRequest),
         #[prost(message, tag = "3")]
-        Txn(::little_raft_api::etcdserverpb::TxnRequest),
+        Txn(::littleraft_api::etcdserverpb::TxnRequest),
         #[prost(message, tag = "4")]
-        Compact(::little_raft_api::etcdserverpb::CompactionRequest),
+        Compact(::littleraft_api::etcdserverpb::CompactionRequest),
         #[prost(message, tag = "5")]
         Attributes(super::MemberAttributes),
         #[prost(message, tag = "6")]
         RaiseRevision(super::RaiseRevision),
         #[prost(message, tag = "8")]
-        LeaseGrant(::little_raft_api::etcdserverpb::LeaseGrantRequest),
+        LeaseGrant(::littleraft_api::etcdserverpb::LeaseGrantRequest),
         #[prost(message, tag = "9")]
-        LeaseRevoke(::little_raft_api::etcdserverpb::LeaseRevokeRequest),
+        LeaseRevoke(::littleraft_api::etcdserverpb::LeaseRevokeRequest),
         #[prost(message, tag = "12")]
         ExpireLease(super::ExpireLease),
         #[prost(message, tag = "14")]
         EnableAuth(super::EnableAuth),
         #[prost(message, tag = "15")]
-        DisableAuth(::little_raft_api::etcdserverpb::AuthDisableRequest),
+        DisableAuth(::littleraft_api::etcdserverpb::AuthDisableRequest),
         #[prost(message, tag = "16")]
-        AddUser(::little_raft_api::etcdserverpb::AuthUserAddRequest),
+        AddUser(::littleraft_api::etcdserverpb::AuthUserAddRequest),
         #[prost(message, tag = "17")]
-        DeleteUser(::little_raft_api::etcdserverpb::AuthUserDeleteRequest),
+        DeleteUser(::littleraft_api::etcdserverpb::AuthUserDeleteRequest),
         #[prost(message, tag = "18")]
-        ChangePassword(::little_raft_api::etcdserverpb::AuthUserChangePasswordRequest),
+        ChangePassword(::littleraft_api::etcdserverpb::AuthUserChangePasswordRequest),
         #[prost(message, tag = "19")]
-        GrantRole(::little_raft_api::etcdserverpb::AuthUserGrantRoleRequest),
+        GrantRole(::littleraft_api::etcdserverpb::AuthUserGrantRoleRequest),
         #[prost(message, tag = "20")]
-        RevokeRole(::little_raft_api::etcdserverpb::AuthUserRevokeRoleRequest),
+        RevokeRole(::littleraft_api::etcdserverpb::AuthUserRevokeRoleRequest),
         #[prost(message, tag = "21")]
-        AddRole(::little_raft_api::etcdserverpb::AuthRoleAddRequest),
+        AddRole(::littleraft_api::etcdserverpb::AuthRoleAddRequest),
         #[prost(message, tag = "22")]
-        DeleteRole(::little_raft_api::etcdserverpb::AuthRoleDeleteRequest),
+        DeleteRole(::littleraft_api::etcdserverpb::AuthRoleDeleteRequest),
         #[prost(message, tag = "23")]
-        GrantPermission(::little_raft_api::etcdserverpb::AuthRoleGrantPermissionRequest),
+        GrantPermission(::littleraft_api::etcdserverpb::AuthRoleGrantPermissionRequest),
         #[prost(message, tag = "24")]
         RevokePermission(
-            ::little_raft_api::etcdserverpb::AuthRoleRevokePermissionRequest,
+            ::littleraft_api::etcdserverpb::AuthRoleRevokePermissionRequest,
         ),
         #[prost(message, tag = "25")]
         CheckpointLeases(super::CheckpointLeases),
@@ -168,7 +168,7 @@ pub struct Role {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
-    pub permissions: ::prost::alloc::vec::Vec<::little_raft_api::authpb::Permission>,
+    pub permissions: ::prost::alloc::vec::Vec<::littleraft_api::authpb::Permission>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Auth {

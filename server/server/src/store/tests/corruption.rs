@@ -324,7 +324,7 @@ fn compaction_detects_a_missing_record() {
 
 #[test]
 fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
-    use little_raft::raw::Snapshot as _;
+    use littleraft::raw::Snapshot as _;
 
     let file = File::default();
     let mut driven = TestStore::new(open(&file).unwrap());

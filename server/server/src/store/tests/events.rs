@@ -1,6 +1,6 @@
 //! A watch must get the same events whether they are found through the index or by scanning.
 
-use little_raft_api::mvccpb::Event;
+use littleraft_api::mvccpb::Event;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Keys-only range requests.
 
-use little_raft_api::etcdserverpb::LeaseGrantRequest;
+use littleraft_api::etcdserverpb::LeaseGrantRequest;
 
 use super::*;
 

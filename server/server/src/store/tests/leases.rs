@@ -1,7 +1,7 @@
 //! Lease expiry and persistence.
 
-use little_raft::cluster::ReplicaId;
-use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use littleraft::cluster::ReplicaId;
+use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;
 use crate::command::{CheckpointLeases, ExpireLease, Lease, RaiseRevision};

@@ -20,10 +20,10 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bytes::Bytes;
-use little_raft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
 };
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use little_raft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use little_raft_api::mvccpb::KeyValue;
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use littleraft_api::mvccpb::KeyValue;
 
 use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::authpb::Permission;
-use little_raft_api::authpb::permission::Type;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::authpb::Permission;
+use littleraft_api::authpb::permission::Type;
+use littleraft_api::etcdserverpb::{
     AuthDisableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, LeaseGrantRequest,
 };

@@ -1,7 +1,7 @@
 //! The chunks of a streamed range must add up to the result of a single range request, regardless
 //! of concurrent writes.
 
-use little_raft_api::etcdserverpb::RangeResponse;
+use littleraft_api::etcdserverpb::RangeResponse;
 
 use super::*;
 

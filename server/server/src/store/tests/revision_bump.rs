@@ -13,7 +13,7 @@ fn raise(by: u64) -> Kind {
 #[test]
 fn bump_invalidates_tokens_issued_after_the_backup() {
     let mut driven = TestStore::in_memory();
-    let ann = little_raft_api::etcdserverpb::AuthUserAddRequest {
+    let ann = littleraft_api::etcdserverpb::AuthUserAddRequest {
         name: "ann".into(),
         ..Default::default()
     };

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_cli::demo::client::timed;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_cli::demo::client::timed;
 
 use super::failover::FailoverClient;
 use crate::rules::leases::Beat;

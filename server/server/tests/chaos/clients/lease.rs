@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest};
-use little_raft_cli::demo::client::{Client, timed};
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest};
+use littleraft_cli::demo::client::{Client, timed};
 use tonic::codegen::tokio_stream;
 use tonic::{Response, Status};
 

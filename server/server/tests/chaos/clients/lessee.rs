@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::PutRequest;
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_cli::demo::client::{Outcome, timed};
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_cli::demo::client::{Outcome, timed};
 
 use super::REQUEST_TIMEOUT;
 use super::failover::FailoverClient;

@@ -5,13 +5,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
-use little_raft_api::lock::lock_client::LockClient;
-use little_raft_api::lock::{LockRequest, LockResponse, UnlockRequest};
-use little_raft_cli::demo::client::{Client, timed};
+use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
+use littleraft_api::lock::lock_client::LockClient;
+use littleraft_api::lock::{LockRequest, LockResponse, UnlockRequest};
+use littleraft_cli::demo::client::{Client, timed};
 use tonic::Status;
 
 use super::REQUEST_TIMEOUT;

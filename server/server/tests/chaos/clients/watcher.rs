@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::WatchCreateRequest;
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::mvccpb;
-use little_raft_api::mvccpb::event::EventType;
-use little_raft_cli::demo::client::Client;
+use littleraft_api::etcdserverpb::WatchCreateRequest;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::mvccpb;
+use littleraft_api::mvccpb::event::EventType;
+use littleraft_cli::demo::client::Client;
 use tokio::time::timeout;
 
 use super::failover::FailoverClient;

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use little_raft_cli::demo::client::Client;
-use little_raft_cli::demo::replicas::State;
+use littleraft_cli::demo::client::Client;
+use littleraft_cli::demo::replicas::State;
 use tokio::task::JoinHandle;
 use tonic::Status;
 

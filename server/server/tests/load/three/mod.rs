@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use little_raft_api::etcdserverpb::StatusResponse;
-use little_raft_cli::demo::client::Client;
-use little_raft_cli::demo::ledger::Ledger;
-use little_raft_cli::demo::replicas::{COUNT, Replicas, SLOTS, State};
-use little_raft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
+use littleraft_api::etcdserverpb::StatusResponse;
+use littleraft_cli::demo::client::Client;
+use littleraft_cli::demo::ledger::Ledger;
+use littleraft_cli::demo::replicas::{COUNT, Replicas, SLOTS, State};
+use littleraft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
 use tonic::transport::Channel;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,9 +2,9 @@
 //! affect each other.
 
 use bytes::Bytes;
-use little_raft_api::etcdserverpb::compare::TargetUnion;
-use little_raft_api::etcdserverpb::request_op::Request;
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::compare::TargetUnion;
+use littleraft_api::etcdserverpb::request_op::Request;
+use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     WatchCreateRequest,

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::watch_request::RequestUnion;
-use little_raft_api::etcdserverpb::{WatchCancelRequest, WatchCreateRequest, WatchResponse};
-use little_raft_api::mvccpb::Event;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{WatchCancelRequest, WatchCreateRequest, WatchResponse};
+use littleraft_api::mvccpb::Event;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 

@@ -111,7 +111,7 @@ fn random_request_responses_match_etcd() {
     let first = number(SEED, 1);
     let seeds = first..first + number(COUNT, COUNT_DEFAULT);
     let run = |seed| run_random(etcd, seed).map(|difference| describe(etcd, seed, difference));
-    little_raft_sim::in_order(seeds, WORKERS, run, |failure| match failure {
+    littleraft_sim::in_order(seeds, WORKERS, run, |failure| match failure {
         Some(description) => panic!("{description}"),
         None => ControlFlow::Continue(()),
     });

@@ -1,8 +1,8 @@
 //! One of the two servers that run a scenario.
 
-use little_raft_api::etcdserverpb::kv_client::KvClient;
-use little_raft_api::etcdserverpb::lease_client::LeaseClient;
-use little_raft_api::etcdserverpb::{LeaseLeasesRequest, RangeRequest};
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::lease_client::LeaseClient;
+use littleraft_api::etcdserverpb::{LeaseLeasesRequest, RangeRequest};
 use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;

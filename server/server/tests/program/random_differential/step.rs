@@ -1,6 +1,6 @@
 //! A single request in a scenario.
 
-use little_raft_api::etcdserverpb::{
+use littleraft_api::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, TxnRequest,
     WatchCreateRequest,

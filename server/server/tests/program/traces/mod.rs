@@ -4,7 +4,7 @@ mod collector;
 
 use std::time::Duration;
 
-use little_raft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::PutRequest;
 use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 

@@ -1,6 +1,6 @@
 //! Determines whether a set of replicas is sufficient for the cluster to make progress.
 
-use little_raft_core::{LogId, Membership, ReplicaId};
+use littleraft_core::{LogId, Membership, ReplicaId};
 
 use super::quorum::has_quorum;
 use super::{Checks, ReplicaModel};

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use little_raft::cluster::{Member, Membership};
-use little_raft::raw::LogId;
-use little_raft::storage::{SnapshotMeta, Write};
+use littleraft::cluster::{Member, Membership};
+use littleraft::raw::LogId;
+use littleraft::storage::{SnapshotMeta, Write};
 
 use super::Step;
 use super::committed::Committed;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::LogId;
-use little_raft_core::ReplicaId;
+use littleraft::raw::LogId;
+use littleraft_core::ReplicaId;
 
 use super::Step;
 use crate::report::{Violation, ensure};

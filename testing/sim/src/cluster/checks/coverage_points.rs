@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::cluster::{Message, ReplicaId};
-use little_raft::raw::LogId;
-use little_raft::status::State;
-use little_raft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft::cluster::{Message, ReplicaId};
+use littleraft::raw::LogId;
+use littleraft::status::State;
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 
 use super::image::LogImage;
 use super::{ReplicaModel, Step};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::LogId;
-use little_raft_core::{Membership, ReplicaId};
+use littleraft::raw::LogId;
+use littleraft_core::{Membership, ReplicaId};
 
 use super::ReplicaModel;
 use super::quorum::{has_quorum, is_voter};

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use little_raft::cluster::Message;
-use little_raft_core::message::{Body, VoteKind};
-use little_raft_core::{ReplicaId, State};
+use littleraft::cluster::Message;
+use littleraft_core::message::{Body, VoteKind};
+use littleraft_core::{ReplicaId, State};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};

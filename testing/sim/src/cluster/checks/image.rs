@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use little_raft::cluster::Membership;
-use little_raft::error::StorageError;
-use little_raft::raw::LogId;
-use little_raft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
-use little_raft_core::{HardState, Identity, Restored};
+use littleraft::cluster::Membership;
+use littleraft::error::StorageError;
+use littleraft::raw::LogId;
+use littleraft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
+use littleraft_core::{HardState, Identity, Restored};
 
 use super::restart::ExpectedContent;
 

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::cluster::{Membership, Message, ReplicaId};
-use little_raft::status::State;
-use little_raft_core::Entry;
-use little_raft_core::message::{AppendOutcome, Body, InstallSnapshot};
+use littleraft::cluster::{Membership, Message, ReplicaId};
+use littleraft::status::State;
+use littleraft_core::Entry;
+use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use little_raft::raw::LogId;
-use little_raft::status::State;
-use little_raft::storage::Write;
-use little_raft_core::{Codec, Entry};
+use littleraft::raw::LogId;
+use littleraft::status::State;
+use littleraft::storage::Write;
+use littleraft_core::{Codec, Entry};
 
 use super::Step;
 use super::image::LogImage;

@@ -17,9 +17,9 @@ mod witnesses;
 
 use std::collections::BTreeMap;
 
-use little_raft::cluster::Message;
-use little_raft::storage::Write;
-use little_raft_core::{Entry, Membership, Raft, ReplicaId};
+use littleraft::cluster::Message;
+use littleraft::storage::Write;
+use littleraft_core::{Entry, Membership, Raft, ReplicaId};
 
 use self::changes::Changes;
 use self::committed::Committed;

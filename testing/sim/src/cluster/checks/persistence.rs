@@ -1,9 +1,9 @@
 //! Checks that replicas persist before replying: any state that a message reports must already be
 //! on the sender's disk.
 
-use little_raft::cluster::Message;
-use little_raft_core::HardState;
-use little_raft_core::message::{AppendOutcome, Body, VoteKind};
+use littleraft::cluster::Message;
+use littleraft_core::HardState;
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 
 use super::Step;
 use super::image::LogImage;

@@ -1,6 +1,6 @@
 //! Quorum calculation, implemented independently of the library.
 
-use little_raft_core::{Member, Membership, ReplicaId, Role};
+use littleraft_core::{Member, Membership, ReplicaId, Role};
 
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
 /// majority of both the old and the new configuration.

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use little_raft::raw::LogId;
-use little_raft::storage::Write;
-use little_raft_core::{Entry, Restored};
+use littleraft::raw::LogId;
+use littleraft::storage::Write;
+use littleraft_core::{Entry, Restored};
 
 use super::image::LogImage;
 

@@ -2,7 +2,7 @@
 //! includes a full replica that has durably stored the entry, or if all full replicas have stored
 //! the entry.
 
-use little_raft_core::{Member, Membership, Role};
+use littleraft_core::{Member, Membership, Role};
 
 use super::{Checks, ReplicaModel, Step};
 use crate::report::{Violation, ensure};

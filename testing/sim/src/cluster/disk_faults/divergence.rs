@@ -3,9 +3,9 @@
 
 use std::fmt::Debug;
 
-use little_raft::error::StopReason;
-use little_raft::raw::RawStateMachine;
-use little_raft_wal::Disk;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
+use littleraft_wal::Disk;
 
 use crate::cluster::probe::DIVERGENCE_FILE;
 use crate::cluster::world::World;

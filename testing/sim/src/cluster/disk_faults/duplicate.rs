@@ -4,8 +4,8 @@
 use std::fmt::Debug;
 use std::mem;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{Raft, ReplicaId};
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{Raft, ReplicaId};
 
 use crate::clock::SECOND;
 use crate::cluster::world::World;

@@ -3,8 +3,8 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
 
 use super::is_foreign;
 use crate::clock::{MILLI, SECOND};

@@ -6,13 +6,13 @@
 use std::fmt::Debug;
 use std::path::Path;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::error::{StartError, StopReason};
-use little_raft::raw::RawStateMachine;
-use little_raft::status::State;
-use little_raft_engine::{EngineInput, Responder, Submission};
-use little_raft_node::{Directory, MemberFile, RepairError};
-use little_raft_wal::CorruptDirectory;
+use littleraft::cluster::ReplicaId;
+use littleraft::error::{StartError, StopReason};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
+use littleraft_engine::{EngineInput, Responder, Submission};
+use littleraft_node::{Directory, MemberFile, RepairError};
+use littleraft_wal::CorruptDirectory;
 
 use super::is_foreign;
 use crate::cluster::disk::MACHINE_DIR;

@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
-use little_raft::cluster::ReplicaId;
-use little_raft::raw::RawStateMachine;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
 
 use crate::clock::{HOUR, MILLI, SECOND};
 use crate::cluster::world::{SimEvent, World};

@@ -18,8 +18,8 @@ mod volume;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_core::{InstanceId, Raft};
+use littleraft::raw::RawStateMachine;
+use littleraft_core::{InstanceId, Raft};
 
 pub(super) use self::faults::DiskFault;
 use self::invariants::CommitWatch;

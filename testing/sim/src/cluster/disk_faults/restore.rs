@@ -3,10 +3,10 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use little_raft::raw::RawStateMachine;
-use little_raft_engine::raw::Kind;
-use little_raft_tools::recover::RecoveryEnv;
-use little_raft_tools::restore::{Restoration, restore_cluster_in};
+use littleraft::raw::RawStateMachine;
+use littleraft_engine::raw::Kind;
+use littleraft_tools::recover::RecoveryEnv;
+use littleraft_tools::restore::{Restoration, restore_cluster_in};
 
 use super::volume::{DIRECTORIES, Volume};
 use crate::cluster::lost_data::LOG_DIR;

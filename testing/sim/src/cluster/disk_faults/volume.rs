@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::mem;
 
-use little_raft::raw::RawStateMachine;
+use littleraft::raw::RawStateMachine;
 
 use crate::clock::MILLI;
 use crate::cluster::disk::{MACHINE_DIR, SimDisk};

@@ -1,7 +1,0 @@
-//! The options and results of requests to a [`Replica`](crate::Replica).
-
-pub use little_raft_engine::proposal::{Committed, ProposeOptions};
-pub use little_raft_engine::session::{RequestId, Session};
-
-pub use crate::leadership::Leadership;
-pub use crate::replica::StaleRead;

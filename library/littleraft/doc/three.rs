@@ -1,0 +1,19 @@
+// Three replicas of a counter in one process, for doctests.
+
+include!("counter.rs");
+
+use littleraft::cluster::*;
+use littleraft::storage::MemoryStorage;
+use littleraft::*;
+
+#[allow(dead_code)]
+fn three(hub: &MemoryCluster) -> [Replica<Counter>; 3] {
+    [1, 2, 3].map(|id: u64| {
+        Replica::builder(id)
+            .members([(1, "one"), (2, "two"), (3, "three")])
+            .storage(MemoryStorage::new())
+            .cluster(hub.link(id))
+            .start(Counter::default)
+            .expect("replica should start")
+    })
+}

@@ -1,0 +1,489 @@
+//! Configures and starts a replica.
+//!
+//! `checks.rs` validates the settings, `host.rs` turns them into the resources of a node, and
+//! `driver.rs` runs that node.
+
+mod checks;
+mod driver;
+mod host;
+mod idle;
+mod repair;
+mod state_dir;
+
+use std::io;
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use littleraft_core::message::InstallSnapshot;
+use littleraft_core::{Member, Message, ReplicaId, Timing};
+use littleraft_engine::EngineConfig;
+use littleraft_engine::error::{StartError, StorageError};
+use littleraft_engine::event::{Event, Listener, Observer};
+use littleraft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
+use littleraft_engine::storage::Storage;
+#[cfg(feature = "net")]
+use littleraft_net::Tls;
+use littleraft_node::{BootstrapCheck, ForeignPeers, RepairOptions, Repairer, SharedStatus};
+
+use self::driver::Driver;
+use self::state_dir::Layout;
+use crate::cancel::Cancellation;
+use crate::options::{BootstrapOptions, Options};
+#[cfg(feature = "testing")]
+use crate::partition::Partition;
+use crate::replica::Replica;
+use crate::runtime::{Runtime, RuntimeSettings};
+use crate::transport::Cluster;
+use crate::witness::Witness;
+
+impl<M: RawStateMachine> Replica<M> {
+    /// Returns a builder for the replica with the given id, which must be nonzero and unique within
+    /// the cluster.
+    pub fn builder(id: impl Into<ReplicaId>) -> Builder<M> {
+        Builder::new(id.into())
+    }
+}
+
+/// A builder that configures and starts a [`Replica`].
+///
+/// One of [`members`](Self::members), [`join`](Self::join) and [`idle`](Self::idle) is required.
+/// All other settings have defaults.
+#[must_use = "a builder does nothing until `start` is called"]
+pub struct Builder<M> {
+    id: ReplicaId,
+    members: Vec<Member>,
+    /// Whether the replica joins an existing cluster. If so, the cluster's initial members may
+    /// differ from `members`.
+    joins: bool,
+    /// The addresses of members of the cluster to join.
+    join_at: Vec<String>,
+    /// The advertised address, which may differ from the one in the membership.
+    address: Option<String>,
+    bootstrap: BootstrapOptions,
+    bootstrap_check: Option<BootstrapCheck>,
+    options: Options,
+    data_dir: Option<PathBuf>,
+    repair_options: RepairOptions,
+    /// The repair settings, derived from the other fields at startup.
+    repairer: Option<Repairer>,
+    layout: Option<Layout>,
+    state_dir: Option<PathBuf>,
+    /// Whether the state directory had files before the library first opened it.
+    has_existing_state: bool,
+    /// Whether the library creates the directory of the state machine.
+    owns_state_dir: bool,
+    imports: bool,
+    /// Whether the replica waits to be initialized or added.
+    is_idle: bool,
+    before_repair: Option<Box<dyn FnMut() + Send>>,
+    /// Set when a stop is requested, which interrupts a repair.
+    stopping: Cancellation,
+    foreign_peers: ForeignPeers,
+    listen: Vec<String>,
+    #[cfg(feature = "net")]
+    tls: Option<Tls>,
+    timing: Timing,
+    engine: EngineConfig,
+    /// The custom storage, until it is opened.
+    storage: Option<Box<dyn Storage>>,
+    has_custom_storage: bool,
+    cluster: Option<Arc<dyn Cluster>>,
+    #[cfg(feature = "testing")]
+    partition: Partition,
+    listener: Option<Listener>,
+    machine: PhantomData<fn(&M)>,
+}
+
+/// The minimum size of a snapshot chunk under a rate limit.
+const CHUNK_BYTES_MIN: usize = 1 << 10;
+
+impl<M: RawStateMachine> Builder<M> {
+    fn new(id: ReplicaId) -> Self {
+        Self {
+            id,
+            members: Vec::new(),
+            joins: false,
+            join_at: Vec::new(),
+            address: None,
+            bootstrap: BootstrapOptions::default(),
+            bootstrap_check: None,
+            options: Options::default(),
+            data_dir: None,
+            repair_options: RepairOptions::default(),
+            repairer: None,
+            layout: None,
+            state_dir: None,
+            has_existing_state: false,
+            owns_state_dir: false,
+            imports: false,
+            is_idle: false,
+            before_repair: None,
+            stopping: Cancellation::default(),
+            foreign_peers: ForeignPeers::default(),
+            listen: Vec::new(),
+            #[cfg(feature = "net")]
+            tls: None,
+            timing: Timing::default(),
+            engine: EngineConfig::default(),
+            storage: None,
+            has_custom_storage: false,
+            cluster: None,
+            #[cfg(feature = "testing")]
+            partition: Partition::default(),
+            listener: None,
+            machine: PhantomData,
+        }
+    }
+
+    /// Sets the id and the address of each initial member, including this replica.
+    ///
+    /// Pass the same list on every initial member and at every start, even after the membership has
+    /// changed. The addresses must be reachable by the other replicas, so use
+    /// [`listen`](Self::listen) to bind to `0.0.0.0`.
+    pub fn members<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
+    where
+        I: Into<ReplicaId>,
+        A: ToString,
+    {
+        let members = members.into_iter();
+        self.members = members
+            .map(|(id, at)| Member::voter(id, at.to_string()))
+            .collect();
+        self
+    }
+
+    /// Joins the running cluster that has members at `addresses`, instead of bootstrapping a new
+    /// one.
+    ///
+    /// On its first start, the replica requests to be added as a learner, and it is promoted to
+    /// voter once it has caught up. If [`change_members`](Replica::change_members) has already
+    /// added its id, it starts as that member. It tries `addresses` and the addresses of any
+    /// other [`members`](Self::members) until the cluster accepts or rejects the replica, or until
+    /// the [`join_timeout`](BootstrapOptions::join_timeout) expires. Later starts read the
+    /// membership from storage.
+    ///
+    /// The replica's own address comes from [`address`](Self::address), or else from its entry in
+    /// `members`. A custom transport must implement [`Cluster::request`]. See also
+    /// [`wait_to_be_added`](BootstrapOptions::wait_to_be_added).
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use littleraft::Replica;
+    /// let fourth = Replica::builder(4)
+    ///     .join(["10.0.0.1:7001", "10.0.0.2:7001"])
+    ///     .address("10.0.0.4:7001")
+    ///     .start(Counter::default)?;
+    /// fourth.started().wait()?; // fails if the cluster rejects the replica
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl ToString>) -> Self {
+        self.joins = true;
+        self.join_at = addresses.into_iter().map(|it| it.to_string()).collect();
+        self
+    }
+
+    /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
+    /// Defaults to its address in the membership.
+    ///
+    /// A replica can restart at a new address, on any transport. Its peers switch to the new address
+    /// as soon as the replica responds there, and the cluster updates the membership once the old
+    /// address has been unresponsive for ten election timeouts. Leave the list of initial
+    /// [`members`](Self::members) unchanged.
+    pub fn address(mut self, address: impl ToString) -> Self {
+        self.address = Some(address.to_string());
+        self
+    }
+
+    /// Sets the directory for the log, the snapshots and the state of a durable state machine.
+    /// Defaults to `little-raft-<id>` in the working directory.
+    ///
+    /// The replica also writes the small file `<dir>.member` next to it, which detects a lost
+    /// directory.
+    pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.data_dir = Some(dir.into());
+        self
+    }
+
+    /// Binds the built-in transport to `address`, such as `0.0.0.0:7001`, instead of the replica's
+    /// own address. Call it repeatedly to listen on several addresses.
+    pub fn listen(mut self, address: impl ToString) -> Self {
+        self.listen.push(address.to_string());
+        self
+    }
+
+    /// Enables mutual TLS on the built-in transport. Either all replicas must use TLS, or none.
+    /// Requires the `tls` feature.
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use littleraft::Replica;
+    /// # let members = [(1, "10.0.0.1:7001")];
+    /// use littleraft::config::Tls;
+    ///
+    /// # #[cfg(feature = "tls")]
+    /// let replica = Replica::builder(1)
+    ///     .members(members)
+    ///     .tls(Tls::from_files("replica.pem", "replica.key", "ca.pem"))
+    ///     .start(Counter::default)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[cfg(feature = "net")]
+    pub fn tls(mut self, certificates: Tls) -> Self {
+        self.tls = Some(certificates);
+        self
+    }
+
+    /// Sets the heartbeat interval and the election timeout, which default to 50 ms and 400 ms. Use
+    /// the same values on all replicas. [`Replica::set_timing`] overrides them. Starting fails
+    /// if [`Timing::check`] rejects them.
+    pub fn timing(mut self, timing: Timing) -> Self {
+        self.timing = timing;
+        self
+    }
+
+    /// Changes limits and other settings that rarely need tuning.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = builder();
+    /// let replica = builder
+    ///     .options(|options| options.timeout = std::time::Duration::from_secs(30))
+    ///     .start(Counter::default)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
+        change(&mut self.options);
+        self
+    }
+
+    /// Changes how the replica bootstraps or joins a cluster, in the same way as
+    /// [`options`](Self::options).
+    pub fn bootstrap(mut self, change: impl FnOnce(&mut BootstrapOptions)) -> Self {
+        change(&mut self.bootstrap);
+        self
+    }
+
+    /// Calls `check` before this replica takes part in bootstrapping a new cluster, for example to
+    /// verify that no backup should be restored instead.
+    ///
+    /// While `check` fails, the replica logs the error, rejects requests, and retries every second.
+    /// The check is skipped if the replica has a log, is joining, or finds a peer that has the
+    /// cluster's data, for which a custom transport must implement [`Cluster::request`]. The
+    /// replica can neither rejoin nor stop during a call, so `check` needs a timeout.
+    pub fn before_bootstrap(
+        mut self,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        self.bootstrap_check = Some(Arc::new(check));
+        self
+    }
+
+    /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
+    ///
+    /// The replica then does not [repair](Self::repair) corruption, and logs a warning about that
+    /// at startup. It also has no member file, so enable
+    /// [`wait_for_all`](BootstrapOptions::wait_for_all) if its storage can be lost.
+    pub fn storage(mut self, storage: impl Storage) -> Self {
+        self.storage = Some(Box::new(storage));
+        self.has_custom_storage = true;
+        self
+    }
+
+    /// Uses a custom transport instead of the built-in TCP transport. See [`Cluster`].
+    pub fn cluster(mut self, cluster: impl Cluster) -> Self {
+        self.cluster = Some(Arc::new(cluster));
+        self
+    }
+
+    /// Calls `listener` for each [`Event`], for example to export metrics. All but the most
+    /// frequent events are also logged.
+    ///
+    /// The listener runs on the replica's internal threads, possibly concurrently, so it must not
+    /// block. A panic is logged, and does not stop the replica.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use littleraft::status::Event;
+    /// # let builder = builder();
+    ///
+    /// let replica = builder
+    ///     .observer(|event| match event {
+    ///         Event::Raft(event) => println!("{event:?}"),
+    ///         Event::Synced(latency) => println!("synced the log in {latency:?}"),
+    ///         _ => {}
+    ///     })
+    ///     .start(Counter::default)?;
+    /// # replica.propose(1).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn observer(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
+        self.listener = Some(Arc::new(listener));
+        self
+    }
+
+    /// Starts the replica with an in-memory state machine.
+    ///
+    /// `factory` returns the initial state, which must be the same on all replicas. The library
+    /// then restores the latest snapshot and replays the log. It calls `factory` again after a
+    /// repair.
+    ///
+    /// This method never waits for a peer. A replica that needs its peers, for example to join,
+    /// continues in the background, and [`Replica::started`] returns the outcome.
+    ///
+    /// # Errors
+    /// Returns an error if the settings are invalid or do not match the data directory, or if the
+    /// storage, the transport or the state machine fails.
+    pub fn start(
+        self,
+        mut factory: impl FnMut() -> M + Send + 'static,
+    ) -> Result<Replica<M>, StartError>
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
+        self.launch(move |_| Ok(factory()))
+    }
+
+    /// Starts the replica with a state machine that stores its state on disk.
+    ///
+    /// `open` opens or creates the state in the given [directory](Self::state_dir). It must fail
+    /// with [`InvalidData`](io::ErrorKind::InvalidData) if the state is corrupt. The library then
+    /// moves the directory aside, calls `open` again and catches up from the other replicas.
+    /// Any other error leaves the directory untouched.
+    ///
+    /// `open` is also called after each [repair](Self::repair) of a running replica, once the
+    /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
+    /// code must first close the state's files.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
+    /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set. If the
+    /// directory contains data from outside the cluster, the replica must [`import`](Self::import)
+    /// it.
+    pub fn start_durable(
+        mut self,
+        mut open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
+    ) -> Result<Replica<M>, StartError>
+    where
+        M: DurableStateMachine,
+    {
+        if !self.has_data_dir() {
+            return Err(StartError::NoDataDir);
+        }
+        self.owns_state_dir = self.layout.is_none();
+        self.launch(move |dir| {
+            open(dir).map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
+                _ => error.into(),
+            })
+        })
+    }
+
+    fn launch(
+        mut self,
+        factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
+        self.check()?;
+        self.repairer = self.plan_repairs();
+        if self.repairer.is_none() {
+            tracing::warn!(
+                id = %self.id,
+                "self-healing is off or the storage is custom, so corruption is not repaired, and \
+                 no member file prevents a second bootstrap"
+            );
+        }
+        Driver::start(self, Box::new(factory))
+    }
+
+    /// Returns the custom transport or a new TCP transport, which has not been started.
+    fn transport(&self) -> Result<Arc<dyn Cluster>, StartError> {
+        match &self.cluster {
+            Some(custom) => Ok(custom.clone()),
+            #[cfg(feature = "net")]
+            None => Ok(Arc::new(crate::transport::TcpCluster::new(
+                self.listen.clone(),
+                self.tls.clone(),
+            ))),
+            #[cfg(not(feature = "net"))]
+            None => Err(StartError::FeatureDisabled("cluster (feature `net`)")),
+        }
+    }
+
+    /// Returns a runtime without an engine.
+    fn create_runtime(&self, max_message_bytes: usize) -> Arc<Runtime<M>> {
+        let settings = RuntimeSettings {
+            timeout: self.options.timeout,
+            chunk_bytes: self.chunk_bytes(max_message_bytes),
+            stopping: self.stopping.clone(),
+            #[cfg(feature = "testing")]
+            partition: self.partition.clone(),
+        };
+        let observer = Observer::new(self.id, self.listener.clone());
+        let status = SharedStatus::new(self.id, self.timing, observer, self.repairer.is_some());
+        Arc::new(Runtime::new(status, settings))
+    }
+
+    /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
+    /// sent often, and the transfer is not mistaken for a stalled transfer.
+    fn chunk_bytes(&self, max_message_bytes: usize) -> usize {
+        let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
+        let rate = self.options.snapshot_rate;
+        let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
+        let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
+        chunk_bytes.min(max_message_bytes / 2)
+    }
+
+    fn has_data_dir(&self) -> bool {
+        !self.has_custom_storage || self.data_dir.is_some()
+    }
+
+    fn chosen_data_dir(&self) -> PathBuf {
+        let dir = self.data_dir.clone();
+        dir.unwrap_or_else(|| format!("little-raft-{}", self.id).into())
+    }
+}
+
+/// Returns the size limit of an encoded command, given that of a message.
+fn max_command_bytes(max_message_bytes: usize) -> usize {
+    max_message_bytes - (2 * Message::OVERHEAD_BYTES).min(max_message_bytes / 2)
+}
+
+impl Builder<Witness> {
+    /// Starts the replica as a [`Witness`], without a state machine.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`start`](Self::start).
+    pub fn start_witness(self) -> Result<Replica<Witness>, StartError> {
+        self.launch(|_| Ok(Witness(())))
+    }
+}
+
+/// Methods for tests, which require the `testing` feature.
+#[cfg(feature = "testing")]
+impl<M: RawStateMachine> Builder<M> {
+    /// Starts the replica with a state machine of any kind, without creating a state directory. Use
+    /// it for a durable state machine whose disk is simulated.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`start`](Self::start).
+    pub fn start_any(
+        self,
+        mut factory: impl FnMut() -> M + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
+        self.launch(move |_| Ok(factory()))
+    }
+
+    /// Routes the replica's messages through `partition`, so that a test can disconnect it.
+    pub fn partition(mut self, partition: &Partition) -> Self {
+        self.partition = partition.clone();
+        self
+    }
+}

@@ -1,0 +1,10 @@
+//! Settings for a [`Builder`](crate::Builder).
+
+pub use littleraft_core::Timing;
+#[cfg(feature = "tls")]
+pub use littleraft_net::Certificates;
+#[cfg(feature = "net")]
+pub use littleraft_net::Tls;
+pub use littleraft_node::RepairOptions;
+
+pub use crate::options::{BootstrapOptions, Options};

@@ -1,0 +1,113 @@
+//! Replicate a state machine across hosts with the Raft consensus algorithm.
+//!
+//! Implement [`StateMachine`] for your data, start a [`Replica`] in each of three processes, and
+//! send commands to any of them. Besides `littleraft`, you need `serde` with the `derive` feature.
+//!
+//! ```no_run
+//! use littleraft::{Context, Replica, StateMachine};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Command = u64;
+//!     type Response = u64;
+//!
+//!     fn apply(&mut self, add: u64, _: &Context) -> u64 {
+//!         self.0 += add;
+//!         self.0
+//!     }
+//! }
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! // The other two processes differ only in their ids.
+//! let replica = Replica::builder(1)
+//!     .members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")])
+//!     .data_dir("data")
+//!     .start(Counter::default)?;
+//! let total = replica.propose(1).wait()?; // or `.await`
+//! let value = replica.read(|counter| counter.0).wait()?; // linearizable
+//! assert!(value >= total);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A command is synced to disk on a majority of the replicas before it is acknowledged, and it is
+//! applied exactly once, even across a failover. The library takes snapshots, compacts the log,
+//! and repairs a replica whose data is lost or corrupted.
+//!
+//! No async runtime is required. Operations return a [`Pending`], which is a future for any
+//! executor and has a blocking [`wait`](Pending::wait). Replicas log through `tracing`, so install
+//! a subscriber to see elections and connection errors.
+//!
+//! # Common tasks
+//!
+//! | Task | API |
+//! |---|---|
+//! | Run a task only on the leader | [`Replica::leadership`] |
+//! | Set a timer | [`StateMachine::next_deadline`] |
+//! | Retry after an unknown outcome | [`request::Session`] |
+//! | Add or remove a replica | [`Builder::join`], [`Replica::change_members`] |
+//! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
+//! | Keep existing data | [`Builder::import`] |
+//! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
+//! | Test a state machine | [`testing`] |
+//! | Use a custom encoding, or keep the state on disk | [`raw`] |
+//! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
+//!
+//! For a complete HTTP service with timers, a leader-only task and a rolling upgrade, see the
+//! tutorial in the repository at `docs/tutorials/service.md`.
+//!
+//! # Cargo features
+//!
+//! - `net` (default): the built-in TCP transport.
+//! - `tls`: mutual TLS for that transport.
+//! - `testing`: conformance checks for state machines, storages and transports.
+//!
+//! # Related crates
+//!
+//! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
+//! - `littleraft-archive`: continuous archiving and point-in-time recovery.
+//! - `littleraft-sim`: a simulator that tests a state machine under injected faults.
+//!
+//! # Reading the source
+//!
+//! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
+//! drives the state machine, and `littleraft-node` contains the lifecycle. This crate adds the
+//! public API and the threads: start with `replica.rs` and `builder/mod.rs`, and then read
+//! `runtime/mod.rs`.
+
+pub mod cluster;
+pub mod config;
+pub mod error;
+pub mod raw;
+pub mod request;
+pub mod status;
+pub mod storage;
+#[cfg(feature = "testing")]
+pub mod testing;
+
+mod builder;
+mod cancel;
+mod client;
+mod export;
+mod latch;
+mod leadership;
+mod members;
+mod options;
+#[cfg(feature = "testing")]
+mod partition;
+mod replica;
+mod runtime;
+mod serving;
+mod transfer;
+mod transport;
+mod witness;
+
+pub use littleraft_engine::pending::Pending;
+pub use littleraft_engine::{Context, StateMachine};
+
+pub use builder::Builder;
+pub use replica::Replica;
+pub use transport::Cluster;

@@ -1,0 +1,168 @@
+//! Settings that most applications leave at their defaults.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use littleraft_core::{Config, Leases, ReplicaId};
+use littleraft_engine::{ApplierConfig, EngineConfig};
+
+/// Limits and tuning. See [`Builder::options`](crate::Builder::options).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The timeout of proposals and reads. Defaults to 5 s. On a slow network, it grows by five
+    /// times the increase of the [election timeout](crate::status::Status::election_timeout).
+    pub timeout: Duration,
+
+    /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
+    /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
+    /// it.
+    pub snapshot_bytes: RangeInclusive<usize>,
+    /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
+    /// limit. Durable state machines ignore it.
+    pub snapshot_entries: u64,
+    /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
+    pub snapshot_rate: Option<u64>,
+
+    /// The number of applied entries that the log retains for lagging replicas, subject to
+    /// [`retained_bytes`](Self::retained_bytes).
+    ///
+    /// If neither option is set, a replica with an in-memory state machine retains the log back to
+    /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64
+    /// MiB, whichever is less.
+    pub retained_entries: Option<u64>,
+    /// The total size of the applied entries that the log retains, in bytes, subject to
+    /// [`retained_entries`](Self::retained_entries).
+    pub retained_bytes: Option<u64>,
+    /// The size of the additional log that a leader retains for a follower that is catching up, so
+    /// that the follower needs no further snapshot. Defaults to 1 GiB.
+    pub catch_up_bytes: u64,
+
+    /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
+    /// [`Busy`](crate::error::ProposeError::Busy). Defaults to 64 MiB. Use the same value on all
+    /// replicas.
+    pub uncommitted_bytes: usize,
+    /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
+    pub cache_bytes: usize,
+    /// The size of a file of the built-in write-ahead log, in bytes. Some files are always
+    /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness.
+    pub segment_bytes: Option<u64>,
+
+    /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
+    /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
+    pub digest_interval: Duration,
+
+    /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
+    /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
+    /// value on all replicas.
+    ///
+    /// Leases are safe only if clock drift stays within [`clock_drift`](Self::clock_drift), which
+    /// is not guaranteed on virtual machines that can be paused.
+    pub lease_duration: Option<Duration>,
+    /// The maximum drift between two clocks during one lease. Defaults to 10 ms.
+    pub clock_drift: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let (engine, applier) = (EngineConfig::default(), ApplierConfig::default());
+        Self {
+            timeout: engine.timeout,
+            snapshot_bytes: applier.snapshot_bytes.0..=applier.snapshot_bytes.1,
+            snapshot_entries: applier.snapshot_entries,
+            snapshot_rate: engine.snapshot_rate,
+            retained_entries: None,
+            retained_bytes: None,
+            catch_up_bytes: engine.max_held_bytes,
+            uncommitted_bytes: engine.max_proposal_bytes,
+            cache_bytes: 32 << 20,
+            segment_bytes: None,
+            digest_interval: engine.digest_interval,
+            lease_duration: None,
+            clock_drift: Duration::from_millis(10),
+        }
+    }
+}
+
+impl Options {
+    pub(crate) fn configure(
+        &self,
+        is_durable: bool,
+        raft: &mut Config,
+        engine: &mut EngineConfig,
+        applier: &mut ApplierConfig,
+    ) {
+        let drift = self.clock_drift;
+        raft.leases = self.lease_duration.map(|longest| Leases { longest, drift });
+        raft.max_uncommitted_bytes = self.uncommitted_bytes;
+        raft.max_cache_bytes = self.cache_bytes;
+        engine.timeout = self.timeout;
+        engine.max_held_bytes = self.catch_up_bytes;
+        engine.snapshot_rate = self.snapshot_rate;
+        engine.max_proposal_bytes = self.uncommitted_bytes;
+        engine.digest_interval = self.digest_interval;
+        if self.retained_entries.or(self.retained_bytes).is_some() {
+            engine.keeps_tail_before_snapshots = true;
+            engine.tail_entries = self.retained_entries.unwrap_or(u64::MAX);
+            engine.tail_bytes = self.retained_bytes.unwrap_or(u64::MAX);
+        }
+        applier.snapshot_bytes = self.snapshot_bytes.clone().into_inner();
+        applier.snapshot_entries = self.snapshot_entries;
+        if is_durable {
+            // The applier checks the durable position at least this often.
+            applier.snapshot_entries = engine.tail_entries;
+            let bytes = engine.tail_bytes.try_into().unwrap_or(usize::MAX);
+            applier.snapshot_bytes = (bytes, bytes);
+        }
+    }
+}
+
+/// Options for bootstrapping or joining a cluster. See
+/// [`Builder::bootstrap`](crate::Builder::bootstrap).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BootstrapOptions {
+    /// A token that distinguishes clusters with the same initial members. Use the same value on all
+    /// replicas. A cluster rejects a [joining](crate::Builder::join) replica with a different
+    /// token, unless that token is empty or the replica has already been added.
+    pub token: String,
+    /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
+    /// replicas.
+    pub witnesses: Vec<ReplicaId>,
+    /// How long a new cluster waits for all initial members before it starts with a majority. Any
+    /// of them might have the data of an existing cluster. Defaults to 10 s.
+    pub wait_for_members: Duration,
+    /// Whether a new cluster waits for all initial members indefinitely.
+    ///
+    /// Enable this if a host can lose both its data directory and the member
+    /// file next to that directory. Without this option, two hosts that have lost all of this data
+    /// could bootstrap a second cluster.
+    pub wait_for_all: bool,
+    /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
+    /// set, the replica does not join any other cluster.
+    pub cluster_id: Option<u64>,
+    /// How long a [joining](crate::Builder::join) replica retries. Defaults to 30 s. Each address
+    /// is tried at least once, and a round of attempts that has started is always completed.
+    pub join_timeout: Duration,
+    /// Whether to join a running cluster without requesting to be added. Add the replica with
+    /// [`change_members`](crate::Replica::change_members), before or after it starts.
+    ///
+    /// On its first start, the replica only requests the cluster id from the addresses in
+    /// [`join`](crate::Builder::join) and [`members`](crate::Builder::members). If
+    /// [`cluster_id`](Self::cluster_id) is set, it sends no request at all.
+    pub wait_to_be_added: bool,
+}
+
+impl Default for BootstrapOptions {
+    fn default() -> Self {
+        Self {
+            token: String::new(),
+            witnesses: Vec::new(),
+            wait_for_members: Duration::from_secs(10),
+            wait_for_all: false,
+            cluster_id: None,
+            join_timeout: Duration::from_secs(30),
+            wait_to_be_added: false,
+        }
+    }
+}

@@ -1,0 +1,549 @@
+//! The public handle to a running replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use littleraft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
+use littleraft_engine::error::{MembersError, ProposeError, ReadError, StartError, StopReason};
+use littleraft_engine::pending::{Pending, Responder};
+use littleraft_engine::proposal::{Committed, ProposeOptions};
+use littleraft_engine::raw::{InMemory, RawStateMachine};
+use littleraft_engine::read::ClosureRead;
+use littleraft_engine::session::Session;
+use littleraft_engine::{
+    ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, Waiter,
+};
+use littleraft_node::Status;
+
+use crate::members::MemberChange;
+use crate::runtime::Runtime;
+
+/// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
+/// query would delay the heartbeats.
+const QUERY_BYTES_MAX: usize = 16 << 10;
+
+/// A handle to a running replica of the state machine `M`.
+///
+/// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
+/// [repair](crate::Builder::repair).
+///
+/// The replica stops when [`stop`](Self::stop) is called or the last handle is dropped. Dropping
+/// does not wait for the shutdown to complete. Call `stop` and wait for it before you reuse the
+/// data directory or the address, and before the process exits, so that a leader can transfer
+/// leadership.
+pub struct Replica<M: RawStateMachine> {
+    handle: Arc<Handle<M>>,
+}
+
+/// The result of a stale read, with information about its freshness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct StaleRead<T> {
+    /// The value that the closure returned.
+    pub value: T,
+    /// The applied index of the state machine at the time of the read.
+    pub applied: u64,
+    /// The time since the replica was last in contact with the cluster, measured when the read
+    /// started. Writes that were acknowledged during this time may be missing. It is
+    /// [`Duration::MAX`] if there has been no contact since startup.
+    pub since_last_contact: Duration,
+}
+
+struct Handle<M: RawStateMachine> {
+    runtime: Arc<Runtime<M>>,
+    max_command_bytes: usize,
+    /// Whether addresses must have the form `host:port`.
+    has_hosts: bool,
+}
+
+impl<M: RawStateMachine> Replica<M> {
+    /// Proposes a command, and returns its response once it is committed and applied on this
+    /// replica.
+    ///
+    /// Any replica accepts proposals and forwards them to the leader. A command is applied exactly
+    /// once, even across a failover, and commands proposed on the same replica are applied in call
+    /// order.
+    ///
+    /// # Errors
+    /// After [`ProposeError::Unknown`], the command may or may not have been applied. After any
+    /// other error, it has definitely not been applied. An overloaded replica returns
+    /// [`ProposeError::Busy`].
+    pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
+        self.propose_for_response(&command, ProposeOptions::new())
+    }
+
+    pub(crate) fn propose_for_response(
+        &self,
+        command: &M::Command,
+        options: ProposeOptions,
+    ) -> Pending<M::Response, ProposeError> {
+        let (answer, pending) = Responder::new();
+        self.submit(command, options, Waiter::Response(answer));
+        pending
+    }
+
+    /// Proposes a command with a custom timeout, term or session, and returns its response and log
+    /// index.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// use std::time::Duration;
+    ///
+    /// use littleraft::request::ProposeOptions;
+    ///
+    /// let options = ProposeOptions::new().timeout(Duration::from_secs(30));
+    /// let committed = replica.propose_with(1, options).wait()?;
+    /// println!("counted to {} at index {}", committed.response, committed.index);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the same errors as [`propose`](Self::propose).
+    pub fn propose_with(
+        &self,
+        command: M::Command,
+        options: ProposeOptions,
+    ) -> Pending<Committed<M::Response>, ProposeError> {
+        let (answer, pending) = Responder::new();
+        self.submit(&command, options, Waiter::Committed(answer));
+        pending
+    }
+
+    fn submit(&self, command: &M::Command, options: ProposeOptions, waiter: Waiter<M::Response>) {
+        let encoded = match encode::<M>(command) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                return waiter.fail(ProposeError::InvalidCommand(error.to_string().into()));
+            }
+        };
+        let (kind, payload) = match options.request_id {
+            Some(_) if M::RESPONSE_ENCODING.is_none() => {
+                return waiter.fail(ProposeError::NoSessions);
+            }
+            Some(request_id) => (
+                EntryKind::Session,
+                SessionCommand::RequestId(request_id, encoded).to_bytes(),
+            ),
+            None => (EntryKind::Command, encoded),
+        };
+        let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
+        if bytes > max_bytes {
+            return waiter.fail(ProposeError::TooLarge { bytes, max_bytes });
+        }
+        let mut proposal = Submission::new(kind, payload, waiter);
+        (proposal.term, proposal.timeout) = (options.term, options.timeout);
+        self.runtime().input(EngineInput::Propose(proposal));
+    }
+
+    /// Registers a [`Session`], which makes it safe to retry a command on any replica.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
+    /// another session. Unused sessions are eventually evicted.
+    pub fn register_session(&self) -> Pending<Session, ProposeError> {
+        let (answer, pending) = Responder::new();
+        let waiter = Waiter::Session(answer);
+        if M::RESPONSE_ENCODING.is_none() {
+            waiter.fail(ProposeError::NoSessions);
+        } else {
+            let payload = SessionCommand::Register.to_bytes();
+            let proposal = Submission::new(EntryKind::Session, payload, waiter);
+            self.runtime().input(EngineInput::Propose(proposal));
+        }
+        pending
+    }
+
+    /// Runs the closure on the state machine, and returns its result. The read is linearizable on
+    /// any replica: it observes every command that was acknowledged before this call.
+    ///
+    /// Concurrent reads share one round of heartbeats. No commands are applied while the closure
+    /// runs, so it must return quickly and must not wait for a replica. It does not run if the read
+    /// has timed out or the [`Pending`] was dropped.
+    ///
+    /// For long or concurrent reads, return a view of the state, such as a read transaction or an
+    /// `Arc` of immutable data, and do the work on your own thread. The view stays valid across
+    /// later commands, snapshots and repairs, but does not follow them, so take one per read.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.propose(3).wait()?;
+    /// assert_eq!(replica.read(|counter| counter.0).wait()?, 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if no leader confirms the read within the
+    /// [timeout](crate::config::Options::timeout), or if the replica is overloaded or stopped. It
+    /// is always safe to retry a read.
+    pub fn read<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        let (answer, pending) = Responder::new();
+        let read_fn = |machine: &M, _| f(machine);
+        let task = Box::new(ClosureRead { read_fn, answer });
+        self.runtime().input(EngineInput::Read(task));
+        pending
+    }
+
+    /// Reads the state machine once this replica has applied `index`, without contacting the
+    /// leader. Pass the [index](Committed::index) of a write to get read-your-writes consistency on
+    /// any replica.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use littleraft::request::ProposeOptions;
+    /// # let replica = leader()?;
+    /// let committed = replica.propose_with(3, ProposeOptions::new()).wait()?;
+    /// let total = replica.read_at_least(committed.index, |counter| counter.0).wait()?;
+    /// assert!(total >= committed.response);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`ReadError::NotReached`] if the index is not applied within the timeout.
+    pub fn read_at_least<T: Send + 'static>(
+        &self,
+        index: u64,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        let (answer, pending) = Responder::new();
+        let read_fn = |machine: &M, _| f(machine);
+        let task = Box::new(ClosureRead { read_fn, answer });
+        self.runtime().input(EngineInput::ReadAtLeast(index, task));
+        pending
+    }
+
+    /// Reads the local state machine, which may be out of date. The read does not require a leader
+    /// and has no timeout. The result includes the applied index.
+    ///
+    /// While the log is being replayed after a restart, the state may be older than in earlier
+    /// reads. To avoid this, complete one [`read`](Self::read) first.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// let stale = replica.read_stale(|counter| counter.0).wait()?;
+    /// println!("{} at index {}", stale.value, stale.applied);
+    /// println!("last contact with the cluster: {:?} ago", stale.since_last_contact);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn read_stale<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<StaleRead<T>, ReadError> {
+        let (answer, pending) = Responder::new();
+        let since_last_contact = self.runtime().status.since_last_contact();
+        let read_fn = move |machine: &M, applied| StaleRead {
+            value: f(machine),
+            applied,
+            since_last_contact,
+        };
+        let task = Box::new(ClosureRead { read_fn, answer });
+        self.runtime().apply_work(ApplyWork::Read(task));
+        pending
+    }
+
+    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
+    /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
+    /// failover.
+    ///
+    /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
+    /// again after a failover, so the state machine may receive it more than once.
+    ///
+    /// ```
+    /// # use littleraft::cluster::MemoryCluster;
+    /// # use littleraft::storage::MemoryStorage;
+    /// use littleraft::raw::{Bytes, LeaderQuery};
+    /// use littleraft::{Context, Replica, StateMachine};
+    ///
+    /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    /// struct Terms;
+    ///
+    /// impl StateMachine for Terms {
+    /// #   type Command = ();
+    /// #   type Response = ();
+    /// #   fn apply(&mut self, (): (), _: &Context) {}
+    ///     // ...
+    ///     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+    ///         format!("term {}", query.term).into()
+    ///     }
+    /// }
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = Replica::builder(1).members([(1, "")]).storage(MemoryStorage::new())
+    /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
+    /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
+    pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
+        let (answer, pending) = Responder::new();
+        let query = query.into();
+        let (bytes, max_bytes) = (query.len(), QUERY_BYTES_MAX);
+        if bytes > max_bytes {
+            answer.send(Err(ReadError::TooLarge { bytes, max_bytes }))
+        } else {
+            self.runtime().input(EngineInput::Query(query, answer))
+        }
+        pending
+    }
+
+    /// Takes a snapshot of the applied state, and returns its index once it is durable.
+    ///
+    /// This is rarely needed, because a replica takes snapshots automatically as its log
+    /// [grows](crate::config::Options::snapshot_bytes).
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.propose(1).wait()?;
+    /// let index = replica.take_snapshot().wait()?;
+    /// println!("the snapshot covers the log up to index {index}");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`ReadError::Snapshot`] if the snapshot cannot be taken or stored. The log is not
+    /// compacted in that case.
+    pub fn take_snapshot(&self) -> Pending<u64, ReadError>
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
+        let (answer, pending) = Responder::new();
+        self.runtime().apply_work(ApplyWork::Snapshot(answer));
+        pending
+    }
+
+    /// Resolves once the replica has found its cluster and opened its storage, or has begun a
+    /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader
+    /// yet.
+    ///
+    /// Until then, the [status](Self::status) has no cluster id and no members. Requests are queued,
+    /// and their timeouts start afterward. An [idle](crate::Builder::idle) replica rejects them
+    /// instead, so wait for this before you use a replica that has just been added.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster rejects a [join](crate::Builder::join) or does not respond, or
+    /// if the data belongs to another cluster or cannot be repaired. The replica has then stopped.
+    pub fn started(&self) -> Pending<(), StartError> {
+        self.runtime().started.wait()
+    }
+
+    /// Returns the id of this replica.
+    pub fn id(&self) -> ReplicaId {
+        self.status().id
+    }
+
+    /// Returns the current status of this replica.
+    pub fn status(&self) -> Status {
+        self.runtime().status.get()
+    }
+
+    /// Returns the first status that satisfies `condition`, starting with the current one.
+    ///
+    /// The condition runs on the replica's internal threads, so it must not block. To follow all
+    /// changes, wait for a higher [`revision`](Status::revision) in a loop.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = builder().start(Counter::default)?;
+    /// let status = replica.status_when(|status| status.leader.is_some()).wait()?;
+    /// println!("the leader is {:?}", status.leader);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the stop reason if the replica stops and its final status does not satisfy the
+    /// condition. If the condition panics, returns [`StopReason::Panic`], but the replica continues.
+    pub fn status_when(
+        &self,
+        mut condition: impl FnMut(&Status) -> bool + Send + 'static,
+    ) -> Pending<Status, StopReason> {
+        let find = move |status: &Status| condition(status).then(|| status.clone());
+        self.runtime().status.when(find)
+    }
+
+    /// Changes the heartbeat and election timeouts of the whole cluster, including future members.
+    /// The setting is stored in the log, and overrides [`Builder::timing`](crate::Builder::timing).
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// use std::time::Duration;
+    ///
+    /// use littleraft::config::Timing;
+    ///
+    /// let slow_disks = Timing {
+    ///     heartbeat: Duration::from_millis(300),
+    ///     election: Duration::from_secs(2),
+    /// };
+    /// replica.set_timing(slow_disks).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if [`Timing::check`] rejects the timeouts, and in the same cases as
+    /// [`change_members`](Self::change_members).
+    pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
+        self.change_members(MemberChange::new().set_timing(timing))
+    }
+
+    /// Applies a [`MemberChange`] through any replica, and returns the new membership once the
+    /// change is committed and all new voters have been promoted.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replicas = three(&MemoryCluster::new());
+    /// let change = MemberChange::new().remove(3);
+    /// let membership = replicas[0].change_members(change).wait()?;
+    /// assert_eq!(membership.members.len(), 2);
+    ///
+    /// // A removed replica stops.
+    /// replicas[2].status_when(|status| status.stopped.is_some()).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the change is invalid or times out. Each variant of [`MembersError`]
+    /// documents whether the membership may have changed.
+    pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
+        let (answer, pending) = Responder::new();
+        if let Err(error) = change.check(self.handle.has_hosts) {
+            answer.send(Err(error));
+            return pending;
+        }
+        let MemberChange {
+            changes,
+            if_version,
+            timeout,
+            awaits_voters,
+        } = change;
+        let request = ChangeRequest {
+            changes,
+            if_version,
+            timeout,
+            awaits_voters,
+            answer,
+        };
+        let input = EngineInput::ChangeMembers(Box::new(request));
+        self.runtime().input(input);
+        pending
+    }
+
+    /// Stops the replica, and resolves once its data directory and address are released.
+    ///
+    /// A leader first transfers leadership, which takes at most 500 ms. The log is synced, and
+    /// snapshots that are being saved or sent are canceled. Committed commands continue to be
+    /// applied for about 250 ms, and all other requests fail as stopped or unknown. Calls into the
+    /// state machine are never interrupted, so `stop` does not resolve while such a call is
+    /// blocked.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.stop().wait()?; // or `.await`
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the stop reason if the replica has failed. If a repair is in progress, this method
+    /// interrupts the repair and returns the error that triggered it.
+    pub fn stop(&self) -> Pending<(), StopReason> {
+        self.handle.runtime.stop()
+    }
+
+    /// Reports corruption that a read has found. If `check` confirms it by failing with
+    /// [`InvalidData`](io::ErrorKind::InvalidData), the replica repairs its state, or stops if it
+    /// cannot be repaired.
+    ///
+    /// `check` runs on the apply thread and inspects the current state machine, so a late report
+    /// about a state that has since been replaced has no effect. It usually repeats the read.
+    pub fn report_corruption(&self, check: impl FnOnce(&M) -> io::Result<()> + Send + 'static) {
+        self.runtime().report_corruption(check);
+    }
+
+    /// Returns whether requests are currently rejected because of a repair. [`Status::revision`] is
+    /// incremented whenever this value changes.
+    pub fn is_repairing(&self) -> bool {
+        self.runtime().status.is_repairing()
+    }
+
+    /// Starts serving peer requests, for as long as a handle to this replica exists.
+    pub(crate) fn serve_requests(
+        &self,
+        answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
+    ) {
+        let weak = Arc::downgrade(&self.handle);
+        let replica = move || weak.upgrade().map(|handle| Self { handle });
+        let answer = Arc::new(move |request| answer(&replica, request));
+        self.runtime().serve_requests(answer);
+    }
+
+    pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
+        &self.handle.runtime
+    }
+
+    pub(crate) fn new(runtime: Arc<Runtime<M>>, max_command_bytes: usize, has_hosts: bool) -> Self {
+        Self {
+            handle: Arc::new(Handle {
+                runtime,
+                max_command_bytes,
+                has_hosts,
+            }),
+        }
+    }
+}
+
+/// Encodes a command and checks that it decodes, because a committed command that no replica can
+/// decode would block the whole cluster.
+fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<Bytes> {
+    let bytes = (M::COMMAND_ENCODING.encode)(command)?;
+    (M::COMMAND_ENCODING.decode)(&bytes)?;
+    Ok(bytes)
+}
+
+impl<M: RawStateMachine> Clone for Replica<M> {
+    fn clone(&self) -> Self {
+        Self {
+            handle: self.handle.clone(),
+        }
+    }
+}
+
+impl<M: RawStateMachine> fmt::Debug for Replica<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replica").field(&self.status()).finish()
+    }
+}
+
+impl<M: RawStateMachine> Drop for Handle<M> {
+    fn drop(&mut self) {
+        drop(self.runtime.stop());
+    }
+}

@@ -1,0 +1,231 @@
+//! The threads of a running replica, and the queues between them.
+//!
+//! ```text
+//!   users, peers   ----> inbox ----> raft thread ----> peers
+//!                          ^          |   |   |
+//!                          |          |   |   +--> log thread    syncs and acknowledges entries
+//!                          |          |   +------> apply thread  applies entries and serves reads
+//!                          |          +----------> file jobs     old entries, incoming snapshots
+//!                          |                            |
+//!                          +---------- results ---------+
+//! ```
+//!
+//! A single thread runs the Raft algorithm, so start reading at `raft_thread.rs`. It never blocks
+//! on a disk, a socket or the state machine, so slow I/O cannot cause an election. Each snapshot
+//! that is being saved, sent or staged has a temporary thread. Other blocking work runs on
+//! threads that start on demand (see `background.rs`).
+//!
+//! Every queue is bounded. When the inbox is full, user requests are rejected and peer messages are
+//! dropped. The same limit applies to reads that are waiting for the state machine. The other
+//! queues hold the algorithm's output, which is bounded by the limits in
+//! [`Config`](littleraft_core::Config) on uncommitted entries, entries in flight and batches being
+//! applied.
+//!
+//! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
+
+mod background;
+mod idle;
+mod network;
+mod pause;
+mod queue;
+mod raft_thread;
+mod read_snapshot;
+mod stop;
+mod workers;
+
+use std::io;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::thread::JoinHandle;
+
+use bytes::Bytes;
+use littleraft_core::ReplicaId;
+use littleraft_engine::error::{ReadError, StartError, StopReason};
+use littleraft_engine::pending::{Pending, Responder};
+use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
+use littleraft_node::pool::Pool;
+use littleraft_node::{Bootstrap, MemberFileWriter, NodeInput, SharedStatus};
+
+pub(crate) use self::background::Background;
+use self::idle::INVITATIONS;
+pub(crate) use self::idle::{Invitation, Invitations};
+use self::pause::Blocked;
+use self::queue::{Limits, Queue, Rejected};
+use self::stop::lock;
+pub(crate) use self::stop::panicked;
+use crate::cancel::Cancellation;
+use crate::client::RemotePeers;
+use crate::latch::Latch;
+use crate::transport::Cluster;
+
+/// The settings of a runtime, and the state that it shares with the startup code.
+pub(crate) struct RuntimeSettings {
+    /// The default timeout of requests.
+    pub(crate) timeout: std::time::Duration,
+    /// The size of outgoing snapshot chunks.
+    pub(crate) chunk_bytes: usize,
+    /// Set when a stop is requested.
+    pub(crate) stopping: Cancellation,
+    #[cfg(feature = "testing")]
+    pub(crate) partition: crate::partition::Partition,
+}
+
+/// A blocking handler for peer requests. It returns `None` if the replica has been dropped.
+type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
+
+/// The transport. It is shared between the Raft thread and the log thread, because the log thread
+/// acknowledges entries directly after syncing them. Sending never blocks.
+type SharedCluster = Arc<dyn Cluster>;
+
+/// The limits on the items that callers and peers can add to each queue, such as the inputs in the
+/// inbox and the stale reads in the apply thread's queue.
+const EXTERNAL_LIMITS: Limits = Limits {
+    max_count: 1 << 16,
+    max_bytes: 64 << 20,
+};
+
+/// The state that is shared between a replica's threads and its handles.
+///
+/// The runtime lives as long as the handles. A repair closes its queues, and opens them again for a
+/// new engine. It holds no reference to the storage, so that the storage can be reopened.
+pub(crate) struct Runtime<M: RawStateMachine> {
+    settings: RuntimeSettings,
+    inbox: Queue<NodeInput<M>>,
+    log: Queue<LogWork>,
+    apply: Queue<ApplyWork<M>>,
+    /// What an idle replica waits for. It is closed once an engine starts.
+    invitations: Queue<Invitation>,
+    blocked: Mutex<Blocked>,
+    /// The transport, which the driver owns.
+    cluster: OnceLock<Weak<dyn Cluster>>,
+    pub(crate) status: Arc<SharedStatus>,
+    /// The handler for peer requests, which is set once the replica has a handle.
+    request_handler: OnceLock<RequestHandler>,
+    requests: Arc<Pool>,
+    /// A copy of the engine's routes, for the log thread and the transport.
+    routes: Mutex<Vec<(ReplicaId, Arc<str>)>>,
+    /// The threads that the Raft thread joins when the engine ends.
+    workers: Mutex<Vec<JoinHandle<()>>>,
+    /// Set when the engine has ended.
+    cancellation: Cancellation,
+    pub(crate) started: Latch<StartError>,
+    /// Set when all threads have exited, and the storage and the transport are released.
+    stopped: Latch<StopReason>,
+}
+
+impl<M: RawStateMachine> Runtime<M> {
+    /// Returns a runtime that queues requests for its first engine.
+    pub(crate) fn new(status: SharedStatus, settings: RuntimeSettings) -> Self {
+        Self {
+            settings,
+            inbox: Queue::new(EXTERNAL_LIMITS),
+            log: Queue::new(EXTERNAL_LIMITS),
+            apply: Queue::new(EXTERNAL_LIMITS),
+            invitations: Queue::new(INVITATIONS),
+            blocked: Mutex::default(),
+            cluster: OnceLock::new(),
+            status: Arc::new(status),
+            request_handler: OnceLock::new(),
+            requests: Pool::on_demand("raft-respond", network::REQUESTS_MAX),
+            routes: Mutex::default(),
+            workers: Mutex::default(),
+            cancellation: Cancellation::default(),
+            started: Latch::new(),
+            stopped: Latch::new(),
+        }
+    }
+
+    /// Clears all state of the previous engine, and accepts inputs for the next one.
+    pub(crate) fn open(&self) {
+        *lock(&self.blocked) = Blocked::default();
+        self.cancellation.reset();
+        self.invitations.close();
+        self.log.open();
+        self.apply.open();
+        self.inbox.open();
+        // A stop may have been requested while the inbox was closed.
+        if self.settings.stopping.is_cancelled() {
+            drop(self.stop());
+        }
+    }
+
+    /// Starts the workers of a new engine.
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        workers: Workers<M>,
+        peers: RemotePeers,
+        member_file: Option<(MemberFileWriter, Bootstrap)>,
+    ) -> io::Result<Background<M>> {
+        let Workers {
+            log,
+            files,
+            applier,
+            snapshots,
+        } = workers;
+        let cluster = peers.0.cluster.clone();
+        self.spawn("raft-log", move |runtime| {
+            workers::write_log(runtime, log, &cluster)
+        })?;
+        self.spawn("raft-apply", move |runtime| {
+            workers::apply(runtime, applier, &snapshots)
+        })
+        .inspect_err(|_| self.end_workers())?;
+        Ok(Background::new(self, peers, files, member_file))
+    }
+
+    /// Queues an input from one of the replica's own threads.
+    pub(crate) fn push(&self, input: impl Into<NodeInput<M>>) {
+        self.inbox.push(input.into());
+    }
+
+    pub(crate) fn warn(&self, text: String) {
+        self.status.observer.warn(text);
+    }
+
+    /// Installs the handler for peer requests.
+    pub(crate) fn serve_requests(&self, answer: RequestHandler) {
+        let is_first = self.request_handler.set(answer).is_ok();
+        assert!(is_first, "request handler should be set only once");
+    }
+
+    /// Queues a user's input for the algorithm, or rejects it if the inbox is full or the replica
+    /// has stopped.
+    pub(crate) fn input(&self, input: EngineInput<M>) {
+        let bytes = match &input {
+            EngineInput::Propose(proposal) => proposal.payload.len(),
+            EngineInput::Query(query, _) => query.len(),
+            _ => 0,
+        };
+        if let Err((NodeInput::Engine(input), cause)) =
+            self.enqueue(&self.inbox, input.into(), bytes)
+        {
+            cause.reject(input);
+        }
+    }
+
+    /// Queues a user's work for the apply thread, or rejects it likewise.
+    pub(crate) fn apply_work(&self, work: ApplyWork<M>) {
+        if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
+            cause.discard(work);
+        }
+        self.invite(Invitation::Work);
+    }
+
+    fn enqueue<T>(&self, queue: &Queue<T>, item: T, bytes: usize) -> Result<(), (T, Unavailable)> {
+        queue.offer(item, bytes).map_err(|rejected| match rejected {
+            Rejected::Full(item) => (item, Unavailable::Busy),
+            Rejected::Closed(item) => (item, self.status.unavailable()),
+        })
+    }
+
+    /// Runs `export` on the apply thread, between two batches.
+    pub(crate) fn export<T: Send + 'static>(
+        &self,
+        export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        let (answer, pending) = Responder::new();
+        let export = move |applier: Result<&Applier<M>, _>| answer.send(applier.and_then(export));
+        self.apply_work(ApplyWork::Export(Box::new(export)));
+        pending
+    }
+}

@@ -1,0 +1,61 @@
+//! Conformance checks for a [`StateMachine`](crate::StateMachine), a
+//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::Cluster). Each check returns the
+//! first requirement that is violated.
+//!
+//! ```
+//! use littleraft::testing;
+//! use littleraft::storage::MemoryStorage;
+//!
+//! let disk = MemoryStorage::new();
+//! testing::storage(|| disk.clone()).expect("storage should conform");
+//! ```
+
+mod cluster;
+mod replicas;
+mod requests;
+mod state_machine;
+mod storage;
+
+use thiserror::Error;
+
+pub use crate::partition::Partition;
+pub use cluster::cluster;
+pub use state_machine::{durable_state_machine, state_machine};
+pub use storage::storage;
+
+/// A requirement that an implementation violates.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("requirement violated: {requirement}; observed: {found}")]
+#[non_exhaustive]
+pub struct Violation {
+    /// The requirement, as stated in the trait's documentation.
+    pub requirement: &'static str,
+    /// The observed behavior that violates the requirement.
+    pub found: String,
+}
+
+/// Returns the peers that a repair reaches over TCP, for this project's own tests.
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub fn remote_peers() -> impl littleraft_node::Peers {
+    let tcp = crate::transport::TcpCluster::new(Vec::new(), None);
+    crate::client::RemotePeers(crate::transport::Requester::new(tcp))
+}
+
+/// Returns an error unless the requirement holds.
+fn ensure(
+    holds: bool,
+    requirement: &'static str,
+    found: impl FnOnce() -> String,
+) -> Result<(), Violation> {
+    if holds {
+        Ok(())
+    } else {
+        Err(violation(requirement, found()))
+    }
+}
+
+fn violation(requirement: &'static str, found: impl ToString) -> Violation {
+    let found = found.to_string();
+    Violation { requirement, found }
+}

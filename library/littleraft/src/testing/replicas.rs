@@ -1,0 +1,127 @@
+//! The part of a transport's conformance check that runs real replicas.
+
+use std::fmt::Display;
+use std::io::{self, Read};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use littleraft_core::ReplicaId;
+use littleraft_engine::Context;
+use littleraft_engine::memory_storage::MemoryStorage;
+use littleraft_engine::raw::{InMemory, RawStateMachine};
+
+use super::{Violation, violation};
+use crate::cluster::MemberChange;
+use crate::raw::Encoding;
+use crate::{Builder, Cluster, Replica};
+
+const COMMITS: &str = "two replicas elect a leader and commit commands";
+const JOINS: &str = "a third replica joins and receives a snapshot";
+const REJOINS: &str = "a replica that has lost its data is re-admitted";
+
+/// The time after which a step has failed.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of commands, which is enough to compact the log several times.
+const COMMANDS: usize = 100;
+
+/// Bootstraps replicas 1 and 2, lets replica 3 join, and wipes replica 2.
+pub(super) fn check<C: Cluster>(
+    addresses: [&str; 3],
+    mut connect: impl FnMut(ReplicaId) -> C,
+    has_requests: bool,
+) -> Result<(), Violation> {
+    let mut builder = |id: u64| {
+        Replica::builder(id)
+            .storage(MemoryStorage::new())
+            .cluster(connect(ReplicaId(id)))
+            .options(|options| options.snapshot_entries = 10)
+    };
+    let members = [(1, addresses[0]), (2, addresses[1])];
+    let first = start(builder(1).members(members), COMMITS)?;
+    let second = start(builder(2).members(members), COMMITS)?;
+    for _ in 0..COMMANDS {
+        retry(COMMITS, || first.propose(vec![0; 200].into()).wait())?;
+    }
+
+    let mut joiner = builder(3).join([addresses[0]]).address(addresses[2]);
+    if !has_requests {
+        let change = MemberChange::new()
+            .add(3, addresses[2])
+            .no_wait_for_promotion();
+        retry(JOINS, || first.change_members(change.clone()).wait())?;
+        let cluster_id = Some(first.status().cluster_id);
+        joiner = joiner.bootstrap(|it| (it.wait_to_be_added, it.cluster_id) = (true, cluster_id));
+    }
+    let third = start(joiner, JOINS)?;
+    await_vote(&third, JOINS)?;
+
+    let stopped = second.stop().wait();
+    stopped.map_err(|reason| violation(REJOINS, reason))?;
+    let second = start(builder(2).members(members), REJOINS)?;
+    await_vote(&second, REJOINS)?;
+    for replica in [first, second, third] {
+        let stopped = replica.stop().wait();
+        stopped.map_err(|reason| violation(REJOINS, reason))?;
+    }
+    Ok(())
+}
+
+fn start(
+    builder: Builder<Buffer>,
+    requirement: &'static str,
+) -> Result<Replica<Buffer>, Violation> {
+    let started = builder.start(Buffer::default);
+    let started = started.and_then(|replica| replica.started().wait().map(|()| replica));
+    started.map_err(|error| violation(requirement, error))
+}
+
+/// Waits until the replica has caught up and is a voter.
+fn await_vote(replica: &Replica<Buffer>, requirement: &'static str) -> Result<(), Violation> {
+    retry(requirement, || {
+        let read = replica.read(|_| ()).wait();
+        read.map_err(|error| error.to_string())?;
+        let is_voter = replica.status().is_voter;
+        is_voter.then_some(()).ok_or("it is not a voter".to_owned())
+    })
+}
+
+fn retry<T, E: Display>(
+    requirement: &'static str,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, Violation> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => thread::sleep(Duration::from_millis(20)),
+            outcome => return outcome.map_err(|error| violation(requirement, error)),
+        }
+    }
+}
+
+/// A state machine that concatenates its commands.
+#[derive(Default)]
+struct Buffer(Vec<u8>);
+
+impl RawStateMachine for Buffer {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = ();
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<()> {
+        self.0.extend(command);
+        Ok(())
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.clone())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        self.0.clear();
+        snapshot.read_to_end(&mut self.0).map(drop)
+    }
+}

@@ -1,0 +1,258 @@
+//! The conformance check for a state machine.
+
+use std::cell::Cell;
+use std::fmt::Debug;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
+
+use bytes::Bytes;
+use littleraft_core::{Codec, LogId};
+use littleraft_engine::Context;
+use littleraft_engine::raw::{DurableStateMachine, Kind, LibraryState, RawStateMachine, Snapshot};
+
+use super::{Violation, ensure, violation};
+
+const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
+const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
+const DURABLE: &str = "after `sync`, the last commit is durable and survives reopening";
+const COMMANDS: &str = "every command can be encoded, decoded and applied";
+const RESPONSES: &str = "a response is unchanged by encoding and decoding";
+
+/// Checks that a state machine is deterministic, that its snapshots are complete, and that its
+/// commands and responses survive encoding. `factory` returns the initial state.
+///
+/// States and responses are compared with `==`, so `PartialEq` must cover all replicated data. A
+/// state machine that stores its state on disk can compare its contents, and should use
+/// [`durable_state_machine`].
+///
+/// Pass a few hundred commands, including invalid ones. The simulator (`littleraft-sim`) also tests
+/// crashes and network faults.
+///
+/// ```
+/// use std::collections::HashSet;
+///
+/// use littleraft::{Context, StateMachine, testing};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// struct Set(HashSet<u32>);
+///
+/// impl StateMachine for Set {
+///     type Command = u32;
+///     type Response = bool;
+///
+///     fn apply(&mut self, value: u32, _: &Context) -> bool {
+///         self.0.insert(value)
+///     }
+/// }
+///
+/// testing::state_machine(Set::default, [1, 2, 1]).unwrap();
+/// ```
+///
+/// # Errors
+/// Returns the first violated requirement.
+pub fn state_machine<M>(
+    factory: impl Fn() -> M,
+    commands: impl IntoIterator<Item = M::Command>,
+) -> Result<(), Violation>
+where
+    M: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    let (mut one, mut other) = (factory(), factory());
+    for (number, command) in commands.into_iter().enumerate() {
+        let step = Step::new::<M>(number, &command)?;
+        let mut snapshot = snapshot(&one, SNAPSHOT)?;
+        let response = step.apply(&mut one, COMMANDS)?;
+        // Write the snapshot only after the state has changed, as a real replica would.
+        let mut restored = restore(factory(), &mut snapshot, SNAPSHOT)?;
+        step.compare_states(SNAPSHOT, &other, &restored)?;
+        for (machine, requirement) in [(&mut other, DETERMINISTIC), (&mut restored, SNAPSHOT)] {
+            let other_response = step.apply(machine, COMMANDS)?;
+            step.compare(requirement, "responses", &response, &other_response)?;
+            step.compare_states(requirement, &one, machine)?;
+        }
+        if let Some(encoding) = M::RESPONSE_ENCODING {
+            let decoded = (encoding.encode)(&response).and_then(|bytes| (encoding.decode)(&bytes));
+            let decoded = decoded.map_err(|error| step.failed(RESPONSES, error))?;
+            step.compare(RESPONSES, "responses", &response, &decoded)?;
+        }
+    }
+    let restored = restore(factory(), &mut snapshot(&one, SNAPSHOT)?, SNAPSHOT)?;
+    ensure(restored == one, SNAPSHOT, || {
+        format!("the final states differ: {one:?} and {restored:?}")
+    })
+}
+
+/// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that
+/// it resumes from each commit after it is reopened. `open` receives empty subdirectories of `dir`.
+///
+/// # Errors
+/// Returns the first violated requirement.
+///
+/// # Panics
+/// Panics if an empty directory cannot be created or opened.
+pub fn durable_state_machine<M>(
+    dir: &Path,
+    open: impl Fn(&Path) -> io::Result<M>,
+    commands: impl IntoIterator<Item = M::Command, IntoIter: Clone>,
+) -> Result<(), Violation>
+where
+    M: DurableStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    let created = Cell::new(0);
+    let create = || {
+        let dir = dir.join(created.replace(created.get() + 1).to_string());
+        let machine = fs::create_dir_all(&dir).and_then(|()| open(&dir));
+        (machine.expect("empty directory should open"), dir)
+    };
+    let commands = commands.into_iter();
+    state_machine(|| create().0, commands.clone())?;
+    let ((mut machine, dir), (mut other, _)) = (create(), create());
+    for (number, command) in commands.enumerate() {
+        let step = Step::new::<M>(number, &command)?;
+        step.apply(&mut machine, COMMANDS)?;
+        step.apply(&mut other, COMMANDS)?;
+        machine
+            .sync()
+            .map_err(|error| step.failed(DURABLE, error))?;
+        step.compare(
+            DURABLE,
+            "commits",
+            &step.committed(),
+            &machine.last_persisted(),
+        )?;
+        drop(machine);
+        machine = open(&dir).map_err(|error| step.failed(DURABLE, error))?;
+        step.compare(
+            DURABLE,
+            "commits",
+            &step.committed(),
+            &machine.last_persisted(),
+        )?;
+        step.compare_states(DURABLE, &other, &machine)?;
+    }
+    Ok(())
+}
+
+/// An encoded command and the context in which it is applied.
+struct Step {
+    number: usize,
+    command: Bytes,
+    context: Context,
+}
+
+impl Step {
+    /// Encodes a command, given its zero-based position in the sequence. The timestamps of
+    /// consecutive commands are one second apart.
+    fn new<M: RawStateMachine>(number: usize, command: &M::Command) -> Result<Self, Violation> {
+        let index = number as u64 + 1;
+        let context = Context::new(index, UNIX_EPOCH + Duration::from_secs(index));
+        let command = (M::COMMAND_ENCODING.encode)(command)
+            .map_err(|error| violation(COMMANDS, format!("command {number} failed: {error}")))?;
+        Ok(Self {
+            number,
+            command,
+            context,
+        })
+    }
+
+    /// Applies the command, and then fires the timer if it is due.
+    fn apply<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        requirement: &'static str,
+    ) -> Result<M::Response, Violation> {
+        let command = (M::COMMAND_ENCODING.decode)(&self.command);
+        let response = command.and_then(|command| machine.apply(command, &self.context));
+        let response = response.map_err(|error| self.failed(requirement, error))?;
+        self.commit(machine, requirement)?;
+        if machine
+            .next_deadline()
+            .is_some_and(|at| at <= self.context.time)
+        {
+            machine.on_timer(&self.context);
+            self.commit(machine, requirement)?;
+        }
+        Ok(response)
+    }
+
+    /// Returns the arguments of the commit that follows this command.
+    fn committed(&self) -> (LogId, LibraryState) {
+        let index = self.context.index;
+        (LogId::new(index, 1), LibraryState(index.to_bytes()))
+    }
+
+    fn commit<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        requirement: &'static str,
+    ) -> Result<(), Violation> {
+        let (position, library) = self.committed();
+        M::Kind::commit(machine, position, &library)
+            .map_err(|error| self.failed(requirement, error))
+    }
+
+    fn failed(&self, requirement: &'static str, error: io::Error) -> Violation {
+        violation(
+            requirement,
+            format!("command {} failed: {error}", self.number),
+        )
+    }
+
+    fn compare<T: PartialEq + Debug>(
+        &self,
+        requirement: &'static str,
+        what: &str,
+        one: &T,
+        other: &T,
+    ) -> Result<(), Violation> {
+        let number = self.number;
+        ensure(one == other, requirement, || {
+            format!("the {what} differ at command {number}: {one:?} and {other:?}")
+        })
+    }
+
+    fn compare_states<M>(
+        &self,
+        requirement: &'static str,
+        one: &M,
+        other: &M,
+    ) -> Result<(), Violation>
+    where
+        M: RawStateMachine + PartialEq + Debug,
+    {
+        self.compare(requirement, "states", one, other)?;
+        self.compare(requirement, "digests", &one.digest(), &other.digest())?;
+        self.compare(
+            requirement,
+            "timers",
+            &one.next_deadline(),
+            &other.next_deadline(),
+        )
+    }
+}
+
+fn snapshot<M: RawStateMachine>(
+    machine: &M,
+    requirement: &'static str,
+) -> Result<M::Snapshot, Violation> {
+    let snapshot = machine.snapshot();
+    snapshot.map_err(|error| violation(requirement, format!("taking a snapshot failed: {error}")))
+}
+
+fn restore<M: RawStateMachine>(
+    mut machine: M,
+    snapshot: &mut impl Snapshot,
+    requirement: &'static str,
+) -> Result<M, Violation> {
+    let mut bytes = Vec::new();
+    let written = snapshot.write_to(&mut bytes);
+    written
+        .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
+    let read = machine.restore(&mut &bytes[..]);
+    read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
+    let committed = M::Kind::commit(&mut machine, LogId::default(), &LibraryState::default());
+    committed.map_err(|error| violation(requirement, format!("committing failed: {error}")))?;
+    Ok(machine)
+}

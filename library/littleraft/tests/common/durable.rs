@@ -1,0 +1,95 @@
+//! A durable state machine for tests.
+
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex};
+
+use littleraft::Context;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
+};
+
+/// The durable state, which consists of a count, the last applied position and the library's state.
+#[derive(Clone, Default)]
+pub struct Disk(Arc<Mutex<(u64, LogId, LibraryState)>>);
+
+impl Disk {
+    pub fn at(&self) -> (u64, LogId, LibraryState) {
+        self.0.lock().expect("lock should not be poisoned").clone()
+    }
+}
+
+/// A state machine that counts commands.
+pub struct Counter {
+    pub disk: Disk,
+    pub count: u64,
+    pub applied_here: u64,
+    /// The number of padding bytes in its snapshots.
+    pub padding: usize,
+    /// The replicas for which a snapshot was created.
+    pub recipients: Mutex<Vec<ReplicaId>>,
+    pub stager: Option<Arc<dyn Stager>>,
+}
+
+impl Counter {
+    pub fn open(disk: &Disk) -> Self {
+        Self {
+            count: disk.at().0,
+            disk: disk.clone(),
+            applied_here: 0,
+            padding: 0,
+            recipients: Mutex::default(),
+            stager: None,
+        }
+    }
+}
+
+impl RawStateMachine for Counter {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<u64>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        self.count += 1;
+        self.applied_here += 1;
+        Ok(self.count)
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok([self.count.to_le_bytes().to_vec(), vec![0; self.padding]].concat())
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        snapshot.read_exact(&mut bytes)?;
+        self.count = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+}
+
+impl DurableStateMachine for Counter {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
+        *self.disk.0.lock().expect("lock should not be poisoned") =
+            (self.count, upto, library.clone());
+        Ok(())
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        let (_, position, library) = self.disk.at();
+        (position, library)
+    }
+
+    fn stager(&self) -> Option<Arc<dyn Stager>> {
+        self.stager.clone()
+    }
+
+    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
+        self.recipients
+            .lock()
+            .expect("lock should not be poisoned")
+            .push(recipient);
+        self.snapshot()
+    }
+}

@@ -1,0 +1,354 @@
+//! Shared test helpers, including a state machine that stores every command and an in-memory
+//! cluster.
+#![allow(dead_code, missing_docs)]
+
+pub mod durable;
+pub mod proxy;
+pub mod straggler;
+
+use std::io::{self, Read, Write as _};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::str::{self, FromStr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use littleraft::cluster::{MemoryCluster, ReplicaId};
+use littleraft::config::Timing;
+use littleraft::error::StartError;
+use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
+use littleraft::request::Committed;
+use littleraft::status::State;
+use littleraft::storage::MemoryStorage;
+use littleraft::{Builder, Context, Replica};
+
+/// The timeout for every expected event.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Returns the timing for tests in which replicas must detect a failure or restart. Other tests use
+/// [`TestCluster::stable`].
+pub fn timing() -> Timing {
+    timing_with_election(Duration::from_millis(500))
+}
+
+/// Returns the timing for waits of many election timeouts, during which an election is harmless.
+pub fn short_timing() -> Timing {
+    timing_with_election(Duration::from_millis(150))
+}
+
+fn timing_with_election(election: Duration) -> Timing {
+    Timing {
+        heartbeat: Duration::from_millis(20),
+        election,
+    }
+}
+
+/// A state machine that stores every command and responds with the total count.
+///
+/// Three commands are special: `slow` sleeps for the duration in the `slow` field, `stuck` blocks
+/// while the `stuck` flag is set, and `panic` panics unless the `mended` flag is set.
+#[derive(Default)]
+pub struct Journal {
+    pub commands: Vec<String>,
+    pub slow: Duration,
+    pub stuck: Arc<AtomicBool>,
+    /// Whether a `stuck` command has started.
+    pub is_stuck: Arc<AtomicBool>,
+    pub restored: u64,
+    /// The number of snapshots taken.
+    pub taken: AtomicUsize,
+    pub mended: bool,
+}
+
+impl RawStateMachine for Journal {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = usize;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<usize>> = Some(Encoding {
+        encode: |count| Ok(count.to_string().into()),
+        decode: |bytes| usize::from_str(&String::from_utf8_lossy(bytes)).map_err(io::Error::other),
+    });
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+        let command = String::from_utf8_lossy(&command).into_owned();
+        match command.as_str() {
+            "slow" => thread::sleep(self.slow),
+            "panic" if !self.mended => panic!("injected panic"),
+            "stuck" => {
+                self.is_stuck.store(true, Ordering::SeqCst);
+                while self.stuck.load(Ordering::SeqCst) {
+                    thread::sleep(Duration::from_millis(1));
+                }
+            }
+            _ => {}
+        }
+        self.commands.push(command);
+        Ok(self.commands.len())
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.taken.fetch_add(1, Ordering::SeqCst);
+        Ok(self.commands.join("\n").into_bytes())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut text = String::new();
+        snapshot.read_to_string(&mut text)?;
+        self.commands = text.lines().map(str::to_owned).collect();
+        self.restored += 1;
+        Ok(())
+    }
+
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        let LeaderQuery { from, term, .. } = query;
+        let text = String::from_utf8_lossy(&query.query);
+        format!("{from} asks {text} in term {term}").into()
+    }
+}
+
+/// Returns a single-use factory for a prepared state machine.
+pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
+    let mut machine = Some(machine);
+    move || machine.take().expect("factory should be called only once")
+}
+
+/// Waits until `condition` returns a value. Panics after `TIMEOUT`.
+pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+    let started_at = Instant::now();
+    loop {
+        if let Some(found) = condition() {
+            return found;
+        }
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for: {what}"
+        );
+        thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns,
+/// the watchdog prints a message and exits the process.
+pub struct Watchdog(Option<Sender<()>>);
+
+impl Watchdog {
+    pub fn new() -> Self {
+        const LIMIT: Duration = Duration::from_secs(120);
+        let (alive, ended) = channel::<()>();
+        let test = thread::current().name().unwrap_or("a test").to_owned();
+        thread::spawn(move || {
+            if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
+                // Write to stderr directly, because the test harness would capture the output of
+                // `eprintln!`.
+                let _ = writeln!(io::stderr(), "{test} is still running after {LIMIT:?}");
+                std::process::exit(101);
+            }
+        });
+        Self(Some(alive))
+    }
+}
+
+/// An in-memory cluster whose replicas can be stopped and restarted.
+pub struct TestCluster {
+    pub hub: MemoryCluster,
+    pub storages: Vec<MemoryStorage>,
+    pub replicas: Vec<Option<Replica<Journal>>>,
+    /// This field must be dropped last.
+    _watchdog: Watchdog,
+}
+
+impl TestCluster {
+    pub fn new(count: u64) -> Self {
+        Self::with(count, |builder| builder)
+    }
+
+    pub fn with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
+        let mut cluster = Self {
+            hub: MemoryCluster::new(),
+            storages: (0..count).map(|_| MemoryStorage::new()).collect(),
+            replicas: (0..count).map(|_| None).collect(),
+            _watchdog: Watchdog::new(),
+        };
+        for id in 1..=count {
+            cluster.start_with(id, Journal::default(), &adjust);
+        }
+        cluster
+    }
+
+    /// Starts a cluster whose leader changes only by a leadership transfer.
+    pub fn stable(count: u64) -> Self {
+        Self::stable_with(count, |builder| builder)
+    }
+
+    pub fn stable_with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
+        let cluster = Self::with(count, |builder| adjust(builder).timing(short_timing()));
+        let long = timing_with_election(3 * TIMEOUT);
+        until("the long timeout is committed", || {
+            outcome(cluster.at(cluster.leader()).set_timing(long)).ok()
+        });
+        until("all replicas use the long timeout", || {
+            let mut statuses = cluster.running().map(Replica::status);
+            statuses.all(|status| status.timing == long).then_some(())
+        });
+        cluster
+    }
+
+    pub fn builder(&self, id: u64) -> Builder<Journal> {
+        Replica::<Journal>::builder(id)
+            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
+            .timing(timing())
+            .storage(self.storages[id as usize - 1].clone())
+            .cluster(self.hub.link(id))
+    }
+
+    pub fn start_with(
+        &mut self,
+        id: u64,
+        machine: Journal,
+        adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
+    ) {
+        let replica = adjust(self.builder(id))
+            .start(prepared(machine))
+            .and_then(await_start)
+            .expect("replica should start");
+        self.replicas[id as usize - 1] = Some(replica);
+    }
+
+    pub fn start(&mut self, id: u64) {
+        self.start_with(id, Journal::default(), |builder| builder);
+    }
+
+    pub fn kill(&mut self, id: u64) {
+        stop(self.replicas[id as usize - 1].take());
+    }
+
+    pub fn at(&self, id: u64) -> &Replica<Journal> {
+        self.replicas[id as usize - 1]
+            .as_ref()
+            .expect("replica should be running")
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = &Replica<Journal>> {
+        self.replicas.iter().flatten()
+    }
+
+    /// Waits for a leader that a majority follows, and returns its id.
+    pub fn leader(&self) -> u64 {
+        until("a leader", || {
+            let leader = self
+                .running()
+                .map(Replica::status)
+                .filter(|status| status.state == State::Leader)
+                .max_by_key(|status| status.term)?;
+            let followers = self
+                .running()
+                .map(Replica::status)
+                .filter(|status| status.leader == Some(leader.id) && status.term == leader.term)
+                .count();
+            (followers > self.replicas.len() / 2).then_some(leader.id.0)
+        })
+    }
+
+    /// Waits for a replica that follows the leader, and returns its id.
+    pub fn follower(&self) -> u64 {
+        until("a follower", || {
+            let leader = Some(ReplicaId(self.leader()));
+            let mut all = self.running().map(Replica::status);
+            let follower = all.find(|status| Some(status.id) != leader && status.leader == leader);
+            follower.map(|status| status.id.0)
+        })
+    }
+}
+
+/// Waits for the outcome. Panics after `TIMEOUT`.
+pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
+    match pending.wait_timeout(TIMEOUT) {
+        Ok(outcome) => outcome,
+        Err(_) => panic!("timed out waiting for an operation"),
+    }
+}
+
+/// Waits until the replica has opened its storage. Panics after `TIMEOUT`.
+pub fn await_start<M: RawStateMachine>(replica: Replica<M>) -> Result<Replica<M>, StartError> {
+    outcome(replica.started()).map(|()| replica)
+}
+
+/// Waits for the response of an applied command. Panics after `TIMEOUT`.
+pub fn response<R, E>(pending: littleraft::Pending<Committed<R>, E>) -> Result<R, E> {
+    outcome(pending).map(|committed| committed.response)
+}
+
+/// Stops replicas, and waits until their storages and addresses can be used again.
+pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
+    let ends: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
+    for end in ends {
+        let _it_may_have_failed_before = outcome(end);
+    }
+}
+
+/// A directory for one test, deleted when this value is dropped.
+pub struct Dir(pub PathBuf);
+
+impl Dir {
+    pub fn new(name: &str) -> Self {
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let (process, number) = (std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let dir = std::env::temp_dir().join(format!("little-raft-{name}-{process}-{number}"));
+        let _ = fs::remove_dir_all(&dir);
+        Self(dir)
+    }
+}
+
+impl Drop for Dir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+        // Also remove the member file, which a replica creates next to its data directory.
+        let _ = fs::remove_file(self.0.with_extension("member"));
+    }
+}
+
+/// Returns members with currently unused ports. The ports are below the ephemeral range, because an
+/// outgoing connection could otherwise take a port while its replica is down.
+pub fn members(count: u64) -> Vec<(u64, String)> {
+    static SEARCHES: AtomicU32 = AtomicU32::new(0);
+    let begin = std::process::id().wrapping_mul(37);
+    let addresses = (0..4_000).map(|_| {
+        let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
+        format!("127.0.0.1:{}", 5_000 + begin.wrapping_add(search) % 4_000)
+    });
+    let free = addresses.filter(|address| TcpListener::bind(address).is_ok());
+    let members: Vec<(u64, String)> = (1..=count).zip(free).collect();
+    assert_eq!(
+        members.len() as u64,
+        count,
+        "not enough free loopback ports"
+    );
+    members
+}
+
+/// Overwrites part of a file in place.
+pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
+    use littleraft_wal::{Disk, RealDisk};
+    let file = RealDisk.open(path).expect("file should exist");
+    file.write_at(bytes, offset).expect("write should succeed");
+}
+
+/// Copies a directory and its contents.
+pub fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("directory should be created");
+    for entry in fs::read_dir(from).expect("directory should exist") {
+        let name = entry.expect("directory should be readable").file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        if from.is_dir() {
+            copy_dir(&from, &to);
+        } else {
+            fs::copy(from, to).expect("file should be copied");
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Tests for common operator mistakes in a running cluster. Each mistake must produce an actionable
+//! error and leave the cluster unchanged.
+#![cfg(feature = "tls")]
+
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+use std::time::Duration;
+
+use littleraft::cluster::MemberChange;
+use littleraft::config::Tls;
+use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::{Builder, Replica};
+use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
+
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+};
+
+/// A test case: its name, an attempt that returns the error message, and a substring that the
+/// message must contain.
+type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
+
+#[test]
+fn mistakes_return_helpful_errors_and_change_nothing() {
+    let _watchdog = Watchdog::new();
+    let (dir, other) = (Dir::new("mistakes"), Dir::new("more-mistakes"));
+    let mut initial_members = members(4);
+    let (_, fourth) = initial_members
+        .pop()
+        .expect("member list should not be empty");
+    let (first, third) = (&initial_members[0].1, &initial_members[2].1);
+    let builder = |id: u64, dir: &Dir| {
+        let builder = Replica::<Journal>::builder(id).data_dir(dir.0.join(id.to_string()));
+        builder.timing(timing())
+    };
+    let error = |builder: Builder<Journal>| {
+        let started = builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .map(drop);
+        started.expect_err("the attempt should fail").to_string()
+    };
+    let join = |id: u64, at: &str| {
+        let builder = builder(id, &other).join([at]).address(&fourth);
+        builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO)
+    };
+
+    let cluster = [1, 2, 3].map(|id| {
+        let initial_member = builder(id, &dir).members(initial_members.clone());
+        initial_member
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
+    });
+    until("all members are bound to their directories", || {
+        let members = cluster[0].status().members;
+        let mut bound = members.iter().map(|member| member.directory_id.is_some());
+        bound.all(|is_bound| is_bound).then_some(())
+    });
+    let version = cluster[0].status().members_version;
+    let change = |change: MemberChange| {
+        let changed = outcome(cluster[0].change_members(change));
+        changed.expect_err("the attempt should fail").to_string()
+    };
+    let unknown_session = RequestId {
+        session: 999,
+        number: 1,
+        settled: 1,
+    };
+
+    let rows: &[Row<'_>] = &[
+        (
+            "join with an id that is in use",
+            &|| error(join(2, first)),
+            "id 2 belongs to a member with a different data directory",
+        ),
+        (
+            "join with an address that is in use",
+            &|| error(join(4, first).address(third).listen(&fourth)),
+            "is the address of replica 3",
+        ),
+        (
+            "listen on a port that is in use",
+            &|| error(join(4, first).address(third)),
+            "the port is in use",
+        ),
+        (
+            "join without an own address",
+            &|| error(builder(4, &other).join([first])),
+            "set its host:port",
+        ),
+        (
+            "join a different cluster",
+            &|| error(join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))),
+            "not to 0000000000000007",
+        ),
+        (
+            "join an address with no listener",
+            &|| error(join(4, "127.0.0.1:1")),
+            "127.0.0.1:1: ",
+        ),
+        (
+            "join a web server",
+            &|| error(join(4, &web_server())),
+            "no member responded",
+        ),
+        (
+            "connect with another protocol version",
+            &|| greet_as_version(99, first),
+            "version",
+        ),
+        (
+            "start a second replica in the same directory",
+            &|| {
+                error(
+                    builder(1, &dir)
+                        .members(initial_members.clone())
+                        .listen(&fourth),
+                )
+            },
+            "in use",
+        ),
+        (
+            "restart with different initial members",
+            &with_other_members,
+            "specify the original initial members",
+        ),
+        (
+            "remove a non-member",
+            &|| change(MemberChange::new().remove(9)),
+            "replica 9 is not a member",
+        ),
+        (
+            "add an id twice",
+            &|| change(MemberChange::new().add(2, &fourth)),
+            "replica 2 is already a member",
+        ),
+        (
+            "add an address without a port",
+            &|| change(MemberChange::new().add(4, "host")),
+            "expected host:port",
+        ),
+        (
+            "submit an empty change",
+            &|| change(MemberChange::new()),
+            "change is empty",
+        ),
+        (
+            "use an unknown session",
+            &|| {
+                let options = ProposeOptions::new().request_id(unknown_session);
+                let proposed = outcome(cluster[0].propose_with("x".into(), options));
+                proposed.expect_err("the attempt should fail").to_string()
+            },
+            "check the state before retrying",
+        ),
+        ("connect without a certificate", &without_certificate, "TLS"),
+    ];
+    for (what, attempt, text) in rows {
+        let message = attempt();
+        assert!(
+            message.contains(text),
+            "{what}: unexpected error: {message}"
+        );
+        assert_eq!(
+            cluster[0].status().members_version,
+            version,
+            "{what}: the membership changed"
+        );
+    }
+    assert!(!other.0.join("2").exists() && !other.0.join("4").exists());
+    let commands = outcome(cluster[0].read(|journal| journal.commands.len()));
+    assert_eq!(commands, Ok(0));
+    stop(cluster);
+}
+
+/// Starts a server that speaks HTTP, and returns its address.
+fn web_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = listener
+        .local_addr()
+        .expect("listener should be bound")
+        .to_string();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+        }
+    });
+    address
+}
+
+/// Sends a handshake header with the given protocol version, and returns the response.
+fn greet_as_version(version: u16, address: &str) -> String {
+    let mut stream = TcpStream::connect(address).expect("connect should succeed");
+    let mut greeting = b"LRhi".to_vec();
+    greeting.extend(version.to_le_bytes());
+    greeting.extend(4_u16.to_le_bytes());
+    greeting.extend([0; 4]);
+    stream
+        .set_read_timeout(Some(TIMEOUT))
+        .expect("timeout should be valid");
+    stream.write_all(&greeting).expect("write should succeed");
+    let mut answer = Vec::new();
+    stream
+        .read_to_end(&mut answer)
+        .expect("replica should respond");
+    String::from_utf8_lossy(&answer).into_owned()
+}
+
+/// Restarts a replica with a different list of initial members.
+fn with_other_members() -> String {
+    let (dir, members) = (Dir::new("other-members"), members(2));
+    let start = |members: &[(u64, String)]| {
+        let replica = Replica::builder(1).members(members.to_vec());
+        replica
+            .data_dir(&dir.0)
+            .start(Journal::default)
+            .and_then(await_start)
+    };
+    stop([start(&members[..1]).expect("replica should start")]);
+    let started = start(&members).map(drop);
+    started.expect_err("the attempt should fail").to_string()
+}
+
+/// Joins a replica that requires TLS, without TLS.
+fn without_certificate() -> String {
+    let (dir, members) = (Dir::new("no-certificate"), members(2));
+    let key = KeyPair::generate().expect("key generation should succeed");
+    let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("host name should be valid");
+    let own = CertifiedIssuer::self_signed(own, key).expect("signing should succeed");
+    std::fs::create_dir_all(&dir.0).expect("temp dir should be writable");
+    let [certificate, key] = ["own.pem", "own.key"].map(|name| dir.0.join(name));
+    std::fs::write(&certificate, own.pem()).expect("write should succeed");
+    std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
+    let replica = Replica::builder(1).members(members[..1].to_vec());
+    let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
+    let replica = replica
+        .data_dir(dir.0.join("1"))
+        .start(Journal::default)
+        .and_then(await_start);
+    let replica = replica.expect("replica should start");
+    outcome(replica.read(|_| ())).expect("read should succeed");
+    let joiner = Replica::builder(2).data_dir(dir.0.join("2"));
+    let joiner = joiner.join([&members[0].1]).address(&members[1].1);
+    let joiner = joiner.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
+    let result = joiner.start(Journal::default).and_then(await_start);
+    assert_eq!(replica.status().members.len(), 1);
+    stop([replica]);
+    result.expect_err("the attempt should fail").to_string()
+}

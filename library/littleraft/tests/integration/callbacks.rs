@@ -1,0 +1,240 @@
+//! Ordinary state machines whose callbacks share data, fail or panic.
+
+use std::collections::HashMap;
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::{ProposeError, ReadError, StopReason};
+use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
+use littleraft::request::ProposeOptions;
+use littleraft::storage::{Entry, EntryKind, SnapshotMeta};
+use littleraft::{Builder, Context, Replica, StateMachine};
+use littleraft_engine::{Replicated, Sessions};
+use serde::{Deserialize, Serialize};
+
+use crate::common::{Dir, outcome, short_timing, stop, until};
+
+#[derive(Default, Serialize, Deserialize)]
+struct App {
+    total: Arc<Mutex<u64>>,
+    /// The time of a timer, and whether it panics.
+    timer: Option<(SystemTime, bool)>,
+    setting: Option<Option<u8>>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command {
+    Add(u64),
+    AddAll(HashMap<u64, u64>),
+    SetTimer { panics: bool },
+    BreakSnapshots(bool),
+}
+
+impl StateMachine for App {
+    type Command = Command;
+    type Response = u64;
+
+    fn apply(&mut self, command: Command, context: &Context) -> u64 {
+        let mut total = self.total.lock().unwrap();
+        match command {
+            Command::Add(amount) => *total += amount,
+            Command::AddAll(amounts) => *total += amounts.values().sum::<u64>(),
+            Command::SetTimer { panics } => self.timer = Some((context.time, panics)),
+            Command::BreakSnapshots(breaks) => self.setting = breaks.then_some(None),
+        }
+        *total
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        self.timer.map(|(at, _)| at)
+    }
+
+    fn on_timer(&mut self, _: &Context) {
+        assert!(
+            matches!(self.timer.take(), Some((_, false))),
+            "injected panic"
+        );
+    }
+
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        query.query.slice(..1)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        panic!("injected panic")
+    }
+}
+
+fn builder(dir: &Dir, hub: &MemoryCluster) -> Builder<App> {
+    Replica::builder(1)
+        .members([(1, "one")])
+        .data_dir(&dir.0)
+        .cluster(hub.link(1))
+        .timing(short_timing())
+}
+
+fn start(dir: &Dir) -> Replica<App> {
+    builder(dir, &MemoryCluster::new())
+        .start(App::default)
+        .unwrap()
+}
+
+#[test]
+fn snapshot_excludes_later_changes_of_shared_data() {
+    let mut app = App::default();
+    let mut snapshot = raw::RawStateMachine::snapshot(&app).unwrap();
+    *app.total.lock().unwrap() += 1;
+    let mut bytes = Vec::new();
+    snapshot.write_to(&mut bytes).unwrap();
+    raw::RawStateMachine::restore(&mut app, &mut &bytes[..]).unwrap();
+    assert_eq!(*app.total.lock().unwrap(), 0);
+}
+
+#[test]
+fn panic_in_a_read_only_callback_fails_only_its_request() {
+    let (dir, hub) = (Dir::new("query-panic"), MemoryCluster::new());
+    let builder = builder(&dir, &hub).options(|it| it.digest_interval = Duration::from_millis(20));
+    let replica = builder.start(App::default).unwrap();
+    assert_eq!(outcome(replica.query_leader("")), Err(ReadError::Panicked));
+
+    // Only digest entries advance the index.
+    let applied = replica.status().applied;
+    let condition = replica.status_when(move |it| {
+        assert!(it.applied <= applied, "injected panic");
+        false
+    });
+    assert!(matches!(outcome(condition), Err(StopReason::Panic(_))));
+    assert_eq!(outcome(replica.query_leader("x")), Ok("x".into()));
+    assert_eq!(outcome(replica.stop()), Ok(()));
+}
+
+#[test]
+fn panic_in_a_timer_names_its_entry() {
+    let dir = Dir::new("timer-panic");
+    let replica = start(&dir);
+    let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
+    let set = outcome(set).unwrap();
+    let reason = until("the replica stops", || replica.status().stopped);
+    assert!(
+        matches!(reason, StopReason::Command { index, .. } if index > set.index),
+        "{reason}"
+    );
+    stop([replica]);
+
+    let replica = start(&dir);
+    let again = until("the replica stops again", || replica.status().stopped);
+    assert_eq!(again, reason);
+}
+
+#[test]
+fn failing_snapshots_appear_in_the_status() {
+    let dir = Dir::new("snapshot-status");
+    let replica = start(&dir);
+    for breaks in [true, false] {
+        outcome(replica.propose(Command::BreakSnapshots(breaks))).unwrap();
+        assert_eq!(outcome(replica.take_snapshot()).is_err(), breaks);
+        outcome(replica.status_when(move |it| it.snapshot_error.is_some() == breaks)).unwrap();
+    }
+}
+
+#[test]
+fn retry_with_another_encoding_is_reported_as_applied() {
+    let dir = Dir::new("retry-encoding");
+    let replica = start(&dir);
+    let options = ProposeOptions::new().request_id(
+        outcome(replica.register_session())
+            .unwrap()
+            .next_request_id(),
+    );
+    let command = || Command::AddAll((0..100).map(|key| (key, 1)).collect());
+    outcome(replica.propose_with(command(), options)).unwrap();
+    let error = outcome(replica.propose_with(command(), options)).unwrap_err();
+    assert_eq!(error, ProposeError::SequenceReused { number: 1 });
+    assert!(error.to_string().contains("already applied"), "{error}");
+}
+
+/// A store whose reads see only committed transactions, like redb. Its timer is always due after
+/// the first command.
+#[derive(Default)]
+struct Store {
+    written: u64,
+    committed: u64,
+    has_woken: bool,
+}
+
+impl raw::RawStateMachine for Store {
+    type Kind = raw::Durable;
+    type Command = Bytes;
+    type Response = ();
+    type Snapshot = Vec<u8>;
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
+        self.written += 1;
+        Ok(())
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.committed)
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        (self.committed > 0).then_some(SystemTime::UNIX_EPOCH)
+    }
+
+    fn on_timer(&mut self, _: &Context) {
+        self.has_woken = true;
+    }
+}
+
+impl raw::DurableStateMachine for Store {
+    fn commit(&mut self, _: LogId, _: &LibraryState) -> io::Result<()> {
+        self.committed = self.written;
+        Ok(())
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        Default::default()
+    }
+}
+
+#[test]
+fn digests_and_timers_see_committed_state() {
+    let mut state = Replicated::new(
+        Store::default(),
+        SnapshotMeta::default(),
+        Sessions::default(),
+        1,
+    );
+    let batch = [
+        EntryKind::Command,
+        EntryKind::Wake,
+        EntryKind::Command,
+        EntryKind::Digest,
+    ];
+    for (index, kind) in (1..).zip(batch) {
+        // In a digest entry, this payload requests the digest.
+        let payload = Bytes::from_static(&[0]);
+        let entry = Entry {
+            position: LogId::new(index, 1),
+            proposal: 0,
+            kind,
+            time: 0,
+            checksum: crc32c::crc32c(&payload),
+            payload,
+        };
+        state.apply(&entry).unwrap();
+    }
+    assert!(state.machine.has_woken);
+    assert_eq!(state.take_digest_report().map(|it| it.digest), Some(2));
+}

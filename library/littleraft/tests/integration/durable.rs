@@ -1,0 +1,386 @@
+//! Clusters on real disks and sockets.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use littleraft::config::Timing;
+use littleraft::error::{ProposeError, StartError, UnknownCause};
+use littleraft::status::State;
+use littleraft::{Builder, Replica};
+use littleraft_tools::recover::inspect_cluster;
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+
+fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
+    Replica::<Journal>::builder(id)
+        .members(members.to_vec())
+        .data_dir(dir.join(id.to_string()))
+        .timing(timing())
+}
+
+fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+    builder(id, members, dir)
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start")
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+#[test]
+fn three_replicas_agree_and_survive_restart() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("agree");
+    let members = members(3);
+    let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
+    {
+        let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+        for (i, command) in expected.iter().enumerate() {
+            let applied = outcome(cluster[i % 3].propose(command.clone().into()));
+            assert_eq!(applied, Ok(i + 1));
+        }
+        for replica in &cluster {
+            assert_eq!(commands(replica), expected);
+        }
+        stop(cluster);
+    }
+    let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+    for replica in &cluster {
+        assert_eq!(commands(replica), expected);
+    }
+}
+
+#[test]
+fn restart_restores_snapshot_and_replays_log() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("snapshot");
+    let members = members(1);
+    let start = || {
+        builder(1, &members, &dir.0)
+            .options(|options| options.snapshot_entries = 20)
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
+    };
+    let replica = start();
+    for i in 0..110 {
+        assert_eq!(outcome(replica.propose(format!("{i}").into())), Ok(i + 1));
+    }
+    let snapshots = dir.0.join("1").join("snapshots");
+    until("two snapshots", || {
+        let files = std::fs::read_dir(&snapshots).ok()?;
+        (files.count() == 2).then_some(())
+    });
+    stop([replica]);
+    let replica = start();
+    let restored = outcome(replica.read(|journal| (journal.commands.len(), journal.restored)));
+    assert_eq!(restored, Ok((110, 1)));
+}
+
+/// Returns the snapshot files of replica 1 in `dir`, oldest first. Each file is named after the
+/// position of its snapshot.
+fn snapshots(dir: &Path) -> Vec<PathBuf> {
+    let files =
+        std::fs::read_dir(dir.join("1").join("snapshots")).expect("directory should be readable");
+    let files = files.map(|file| file.expect("directory should be readable").path());
+    let mut files: Vec<PathBuf> = files
+        .filter(|file| file.extension() == Some("snapshot".as_ref()))
+        .collect();
+    files.sort();
+    files
+}
+
+fn flip_a_byte(path: &Path) {
+    let mut bytes = std::fs::read(path).expect("file should be readable");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(path, bytes).expect("file should be writable");
+}
+
+#[test]
+fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("damaged-snapshot");
+    let members = members(1);
+    let start = || {
+        builder(1, &members, &dir.0)
+            .options(|options| options.snapshot_entries = 20)
+            .start(Journal::default)
+            .and_then(await_start)
+    };
+    let replica = start().expect("replica should start");
+    let mut count = 0;
+    // By the third snapshot, the log has been compacted up to one of the earlier snapshots.
+    until("three snapshots", || {
+        count += 1;
+        assert_eq!(
+            outcome(replica.propose(format!("{count}").into())),
+            Ok(count)
+        );
+        let first = snapshots(&dir.0).first().cloned()?;
+        let index = first.file_name()?.to_str()?.split('-').next()?;
+        (u64::from_str_radix(index, 16).ok()? > 30).then_some(())
+    });
+    stop([replica]);
+    let expected: Vec<String> = (1..=count).map(|number| number.to_string()).collect();
+
+    let newest = snapshots(&dir.0).pop().expect("a snapshot should exist");
+    flip_a_byte(&newest);
+    let replica = start().expect("the older snapshot and the log should suffice");
+    assert_eq!(commands(&replica), expected);
+    stop([replica]);
+
+    let all = snapshots(&dir.0);
+    all.iter().for_each(|path| flip_a_byte(path));
+    let before: Vec<Vec<u8>> = all
+        .iter()
+        .map(|path| std::fs::read(path).expect("file should be readable"))
+        .collect();
+    for _ in 0..2 {
+        let error = start().expect_err("start should fail without an intact snapshot");
+        assert!(matches!(error, StartError::CorruptState(_)), "{error}");
+        let text = error.to_string();
+        assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
+        let named = all
+            .iter()
+            .any(|path| text.contains(path.to_str().expect("ASCII")));
+        assert!(named, "the error does not name the corrupt file: {text}");
+        assert!(text.contains("add it as a new member"), "{text}");
+    }
+    for (path, before) in all.iter().zip(before) {
+        let now = std::fs::read(path).expect("corrupt snapshot should be kept");
+        assert!(now == before, "{} was changed", path.display());
+        flip_a_byte(path);
+    }
+    let replica = start().expect("replica should start with intact snapshots");
+    assert_eq!(commands(&replica), expected);
+    stop([replica]);
+
+    // The snapshot at the start of the log may already have been deleted, in which case the error
+    // lists only the remaining snapshots.
+    let mut all = snapshots(&dir.0);
+    let newest = all.pop().expect("a snapshot should exist");
+    all.iter()
+        .for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
+    flip_a_byte(&newest);
+    let text = start()
+        .expect_err("start should fail without an intact snapshot")
+        .to_string();
+    assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
+}
+
+/// A snapshot from another cluster must be rejected. A replica discards its log if the log
+/// conflicts with its snapshot, so accepting the foreign snapshot would replace all of the
+/// replica's data.
+#[test]
+fn foreign_snapshot_is_rejected_without_data_loss() {
+    let _watchdog = Watchdog::new();
+    let dirs = [Dir::new("group-a"), Dir::new("group-b")];
+    let start = |cluster: &Dir, members: &[(u64, String)]| {
+        let builder =
+            builder(1, members, &cluster.0).options(|options| options.snapshot_entries = 20);
+        builder.start(Journal::default).and_then(await_start)
+    };
+    let (ours, theirs) = (members(1), members(1));
+    let replica = start(&dirs[0], &ours).expect("replica should start");
+    let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
+    for command in &acknowledged {
+        outcome(replica.propose(command.clone().into())).expect("proposal should succeed");
+    }
+    stop([replica]);
+    let replica = start(&dirs[1], &theirs).expect("replica should start");
+    for number in 0..50 {
+        outcome(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
+    }
+    // Stopping cancels a snapshot that is still being saved, so wait for one.
+    outcome(replica.take_snapshot()).expect("snapshot should succeed");
+    stop([replica]);
+
+    let foreign = snapshots(&dirs[1].0)
+        .pop()
+        .expect("a snapshot should exist");
+    let name = foreign.file_name().expect("path should have a file name");
+    let misplaced = dirs[0].0.join("1").join("snapshots").join(name);
+    std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
+    let rejected = start(&dirs[0], &ours)
+        .map(drop)
+        .expect_err("start should fail");
+    let looked_at = inspect_cluster(dirs[0].0.join("1")).expect_err("inspection should fail");
+    for said in [rejected.to_string(), looked_at.to_string()] {
+        let file = misplaced.to_str().expect("ASCII");
+        assert!(said.contains(&format!("{file} belongs to data directory ")));
+        assert!(said.contains("move it out of this directory"), "{said}");
+    }
+    std::fs::remove_file(&misplaced).expect("file should be removable");
+    let replica = start(&dirs[0], &ours).expect("replica should start");
+    assert_eq!(commands(&replica), acknowledged);
+}
+
+#[test]
+fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("panic");
+    let members = members(1);
+    let builder = || builder(1, &members, &dir.0);
+    let start = || {
+        builder()
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
+    };
+    let replica = start();
+    assert_eq!(outcome(replica.propose("one".into())), Ok(1));
+    assert_eq!(outcome(replica.propose("two".into())), Ok(2));
+    let panics = outcome(replica.propose("panic".into()));
+    assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
+    let reason = until("the replica stops", || replica.status().stopped);
+    assert!(reason.is_failure());
+    let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
+                binary, or restore the cluster to a point before that entry";
+    assert_eq!(reason.to_string(), text);
+    stop([replica]);
+    // The command is still in the log, so the state machine panics again after a restart.
+    let replica = start();
+    let reason = until("the replica stops again", || replica.status().stopped);
+    assert_eq!(reason.to_string(), text);
+    stop([replica]);
+    let mended = Journal {
+        mended: true,
+        ..Journal::default()
+    };
+    let replica = builder()
+        .start(crate::common::prepared(mended))
+        .expect("replica should start");
+    assert_eq!(commands(&replica), ["one", "two", "panic"]);
+}
+
+#[test]
+fn invalid_settings_are_rejected_before_creating_directory() {
+    let dir = Dir::new("settings");
+    let place = dir.0.join("1");
+    let of = |members: &[(u64, &str)]| {
+        let members: Vec<(u64, String)> = members
+            .iter()
+            .map(|member| (member.0, member.1.into()))
+            .collect();
+        Replica::builder(1).members(members).data_dir(&place)
+    };
+    let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
+    let impatient = Timing {
+        heartbeat: Duration::from_millis(50),
+        election: Duration::from_millis(60),
+    };
+    for (builder, text) in [
+        (of(&two[1..]), "replica 1 is not among the members"),
+        (
+            of(&[two[0], two[0]]),
+            "member id 1 is zero or appears twice",
+        ),
+        (of(&[two[0], (0, "127.0.0.1:7002")]), "member id 0"),
+        (
+            of(&[two[0], (2, "http://two")]),
+            "member 2 has an invalid address \"http://two\"",
+        ),
+        (
+            of(&[two[0], (2, two[0].1)]),
+            "member 2 has an invalid address \"127.0.0.1:7001\"",
+        ),
+        (
+            of(&[two[0], (2, "0.0.0.0:7002")]),
+            "member 2 has an invalid address \"0.0.0.0:7002\"",
+        ),
+        (
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2].map(Into::into).into()),
+            "all members are witnesses",
+        ),
+        (
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![1.into()]),
+            "start it with `start_witness`",
+        ),
+        (
+            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()]),
+            "replica 3 is not among the members",
+        ),
+        (
+            of(&two).timing(impatient),
+            "heartbeat 50ms with election timeout 60ms",
+        ),
+    ] {
+        let error = builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect_err(text)
+            .to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    assert!(!place.exists());
+}
+
+#[test]
+fn directory_or_port_in_use_is_reported() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("refused");
+    let members = members(1);
+    let first = start(1, &members, &dir.0);
+    let again = builder(1, &members, &dir.0)
+        .listen("127.0.0.1:0")
+        .start(Journal::default)
+        .and_then(await_start);
+    let error = again.expect_err("directory should be locked").to_string();
+    assert!(error.contains("in use by another"), "{error}");
+    let elsewhere = Dir::new("elsewhere");
+    let again = builder(1, &members, &elsewhere.0)
+        .start(Journal::default)
+        .and_then(await_start);
+    let error = again.expect_err("port should be in use");
+    assert!(matches!(error, StartError::Cluster(_)), "{error}");
+    assert!(error.to_string().contains("in use"), "{error}");
+    stop([first]);
+    assert_eq!(
+        outcome(start(1, &members, &dir.0).propose("free".into())),
+        Ok(1)
+    );
+}
+
+#[test]
+fn cluster_survives_leader_failure() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("failover");
+    let members = members(3);
+    let mut cluster: Vec<_> = (1..=3)
+        .map(|id| Some(start(id, &members, &dir.0)))
+        .collect();
+    assert_eq!(
+        outcome(
+            cluster[0]
+                .as_ref()
+                .expect("replica should be running")
+                .propose("a".into())
+        ),
+        Ok(1)
+    );
+    let leader = until("a leader", || {
+        cluster.iter().position(|replica| {
+            let replica = replica.as_ref().expect("replica should be running");
+            replica.status().state == State::Leader
+        })
+    });
+    stop(cluster[leader].take());
+    let other = cluster
+        .iter()
+        .flatten()
+        .next()
+        .expect("replica should be running");
+    // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
+    // leader.
+    until("another leader", || {
+        let leads = other.status().leader?;
+        (leads.0 != leader as u64 + 1).then_some(())
+    });
+    assert_eq!(outcome(other.propose("b".into())), Ok(2));
+    cluster[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
+    let back = cluster[leader].as_ref().expect("replica should be running");
+    assert_eq!(commands(back), ["a", "b"]);
+}

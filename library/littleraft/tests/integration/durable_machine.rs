@@ -1,0 +1,261 @@
+//! Durable state machines, which resume from their stored state and stream snapshots to lagging
+//! replicas.
+
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use littleraft::Replica;
+use littleraft::cluster::{Codec, MemoryCluster, ReplicaId};
+use littleraft::error::{StartError, StorageError};
+use littleraft::raw::{LogId, Stager};
+use littleraft::status::State;
+use littleraft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
+use littleraft_core::{Config, Member, Membership, Now};
+use littleraft_engine::{ApplyWork, FullSnapshot, Sessions, StartingReplica};
+use littleraft_node::WalStorage;
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, Watchdog, outcome, stop, timing, until};
+
+#[test]
+fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
+    let _watchdog = Watchdog::new();
+    let hub = MemoryCluster::new();
+    let logs = [(); 3].map(|()| MemoryStorage::new());
+    let disks = [(); 3].map(|()| Disk::default());
+    let start = |id: u64| {
+        Replica::<Counter>::builder(id)
+            .members([(1, "1"), (2, "2"), (3, "3")])
+            .timing(timing())
+            .options(|options| options.retained_entries = Some(100))
+            .options(|options| options.cache_bytes = 1 << 20)
+            .storage(logs[id as usize - 1].clone())
+            .cluster(hub.link(id))
+            .start_any(crate::common::prepared(Counter {
+                padding: 1_500_000,
+                ..Counter::open(&disks[id as usize - 1])
+            }))
+            .expect("replica should start")
+    };
+    let (first, second) = (start(1), start(2));
+    let leader = until("a leader", || {
+        let leads = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
+        [&first, &second].into_iter().find(leads).map(Replica::id)
+    });
+    let log = logs[leader.0 as usize - 1].reader();
+    let mut total = 0;
+    // The leader postpones compaction for one election timeout, in case the third replica still
+    // needs the entries.
+    until("the log is compacted", || {
+        for _ in 0..1_000 {
+            total += 1;
+            assert_eq!(outcome(first.propose("+1".into())), Ok(total));
+        }
+        log.entries(1, 1, 1).is_err().then_some(())
+    });
+    let third = start(3);
+    let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
+    let (count, applied) = seen.expect("read should succeed");
+    assert_eq!(count, total);
+    assert!(
+        applied < total,
+        "the replica should have caught up from a snapshot"
+    );
+    let recipients = |counter: &Counter| {
+        counter
+            .recipients
+            .lock()
+            .expect("lock should not be poisoned")
+            .clone()
+    };
+    let recipients = [&first, &second]
+        .map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
+    assert!(recipients.concat().contains(&third.id()));
+    // The received snapshot is deleted once the state machine reports its durable position.
+    for _ in 0..100 {
+        total += 1;
+        assert_eq!(outcome(first.propose("+1".into())), Ok(total));
+    }
+    for replica in [&first, &second, &third] {
+        assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(total));
+    }
+    let cluster = third.status().cluster_id;
+    stop([first, second, third]);
+    assert_eq!(snapshots_in(&logs[2], cluster), 0);
+    let again = [start(1), start(2), start(3)];
+    for replica in &again {
+        let seen = outcome(replica.read(|counter| (counter.count, counter.applied_here)));
+        assert_eq!(seen, Ok((total, 0)));
+    }
+}
+
+fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
+    let bootstrap = Identity {
+        cluster,
+        replica: ReplicaId(3),
+        directory_id: 1,
+        initial_members: Vec::new(),
+        incarnation: 0,
+    };
+    let opened = Storage::open(&mut storage.clone(), &bootstrap);
+    opened.expect("storage should open").snapshots.len()
+}
+
+/// A durable state machine restarts without snapshots.
+#[test]
+fn durable_state_machine_restarts_after_compaction() {
+    let _watchdog = Watchdog::new();
+    let (dir, disk) = (Dir::new("durable-cut"), Disk::default());
+    let start = || {
+        Replica::<Counter>::builder(1)
+            .members([(1, "")])
+            .timing(timing())
+            .options(|options| options.retained_bytes = Some(1 << 20))
+            .storage(WalStorage::new(&dir.0))
+            .cluster(MemoryCluster::new().link(1))
+            .start_any(crate::common::prepared(Counter::open(&disk)))
+            .expect("replica should start")
+    };
+    let replica = start();
+    let cluster = replica.status().cluster_id;
+    for total in 1..=50 {
+        assert_eq!(
+            outcome(replica.propose(vec![0; 100 << 10].into())),
+            Ok(total)
+        );
+    }
+    stop([replica]);
+    let replica = start();
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
+    stop([replica]);
+
+    let bootstrap = Identity {
+        cluster,
+        replica: ReplicaId(1),
+        directory_id: 1,
+        initial_members: Vec::new(),
+        incarnation: 0,
+    };
+    let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("storage should open");
+    assert!(
+        log.restored.base.position.index > 1,
+        "the log was not compacted"
+    );
+    assert!(log.snapshots.is_empty());
+}
+
+/// The log of a durable state machine retains 10,000 entries by default. These entries may take
+/// more space than everything else on the disk, so the size limit must also be enforced.
+#[test]
+fn durable_state_machine_respects_retained_bytes() {
+    let _watchdog = Watchdog::new();
+    let storage = MemoryStorage::new();
+    let replica = Replica::<Counter>::builder(1)
+        .members([(1, "")])
+        .timing(timing())
+        .options(|options| options.retained_bytes = Some(1 << 20))
+        .storage(storage.clone())
+        .cluster(MemoryCluster::new().link(1))
+        .start_any(crate::common::prepared(Counter::open(&Disk::default())))
+        .expect("replica should start");
+    let command = vec![0; 100 << 10];
+    for total in 1..=50 {
+        assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
+    }
+    let log = storage.reader();
+    let last = replica.status().last_index;
+    until("the log is compacted", || {
+        log.entries(last - 32, last, 1).is_err().then_some(())
+    });
+    let tail = log.entries(last - 9, last, usize::MAX);
+    assert_eq!(tail.expect("recent entries should be retained").len(), 10);
+}
+
+#[test]
+fn state_ahead_of_its_own_log_is_corruption() {
+    let (_watchdog, dir, disk) = (Watchdog::new(), Dir::new("durable-ahead"), Disk::default());
+    let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
+    let start = |log: &Path| {
+        Replica::<Counter>::builder(1)
+            .members([(1, "")])
+            .timing(timing())
+            .storage(WalStorage::new(log))
+            .cluster(MemoryCluster::new().link(1))
+            .start_any(crate::common::prepared(Counter::open(&disk)))
+    };
+    let add_one = |total| {
+        let replica = start(&log).expect("starts");
+        assert_eq!(outcome(replica.propose("+1".into())), Ok(total));
+        stop([replica]);
+    };
+    add_one(1);
+    crate::common::copy_dir(&log, &old_log);
+    add_one(2);
+
+    let error = start(&old_log)
+        .map(drop)
+        .expect_err("the log should be too short");
+    assert!(
+        matches!(error, StartError::Storage(StorageError::Corrupt(_))),
+        "{error}"
+    );
+    // A repair replaces the log with an empty one, and keeps the state.
+    stop([start(&dir.0.join("new")).expect("starts")]);
+}
+
+struct UnusedStager;
+
+impl Stager for UnusedStager {
+    fn stage(&self, _: LogId, _: &mut dyn Read) -> io::Result<Vec<u8>> {
+        unreachable!("the test stores the snapshot itself")
+    }
+}
+
+/// Installing a snapshot in the state machine and resetting the log happen concurrently, and either
+/// may finish first.
+#[test]
+fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
+    let (storage, disk) = (MemoryStorage::new(), Disk::default());
+    let member = Member {
+        directory_id: Some(1),
+        ..Member::voter(1, "")
+    };
+    let bootstrap = Identity {
+        cluster: 1,
+        replica: member.id,
+        directory_id: 1,
+        initial_members: vec![member.clone()],
+        incarnation: 0,
+    };
+    let start = || {
+        let mut machine = Counter::open(&disk);
+        machine.stager = Some(Arc::new(UnusedStager));
+        let (storage, now) = (Box::new(storage.clone()), Now::default());
+        let opening = StartingReplica::open(storage, &bootstrap, &mut machine, now)?;
+        let config = Config::new(opening.identity());
+        opening.begin(machine, config, Default::default(), Default::default(), now)
+    };
+    let (_, mut workers) = start().expect("starts");
+    let base = SnapshotMeta {
+        position: LogId::new(5, 1),
+        membership: Membership {
+            members: vec![member],
+            ..Membership::default()
+        },
+        ..SnapshotMeta::default()
+    };
+    let mut snapshot = FullSnapshot {
+        sessions: Sessions::default().to_bytes(),
+        view: 5_u64.to_le_bytes().to_vec(),
+    };
+    littleraft_engine::storage::save(&*workers.snapshots, &base, &mut snapshot).expect("saves");
+    workers
+        .applier
+        .run(ApplyWork::Install(base))
+        .expect("installs");
+    drop(workers);
+
+    let (_, workers) = start().expect("restarts");
+    assert_eq!(workers.applier.machine().count, 5);
+}

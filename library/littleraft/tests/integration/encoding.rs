@@ -1,0 +1,286 @@
+//! Checks that commands, responses and states are either unchanged by an encoding round trip, or
+//! rejected.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::fmt::Debug;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::ops::{Bound, Range};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{io, thread};
+
+use arbitrary::{Arbitrary, Unstructured};
+use littleraft::raw::{Bytes, RawStateMachine, Snapshot};
+use littleraft::{Context, StateMachine};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
+
+impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
+
+/// A state machine that uses `T` as its command, response and state.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Cell<T>(T);
+
+impl<T: Value> StateMachine for Cell<T> {
+    type Command = T;
+    type Response = T;
+
+    fn apply(&mut self, value: T, _: &Context) -> T {
+        std::mem::replace(&mut self.0, value)
+    }
+}
+
+/// Returns `value` after a round trip as a command, as a response and as a state. `blank` is the
+/// state into which the snapshot is restored.
+fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
+    let encodings = [
+        Cell::<T>::COMMAND_ENCODING,
+        Cell::<T>::RESPONSE_ENCODING.unwrap(),
+    ];
+    let [command, response] =
+        encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
+    let state = || {
+        let (mut bytes, mut restored) = (Vec::new(), Cell(blank));
+        Cell(value.clone()).snapshot()?.write_to(&mut bytes)?;
+        RawStateMachine::restore(&mut restored, &mut &bytes[..])?;
+        Ok(restored.0)
+    };
+    [command, response, state()]
+}
+
+/// Tests the same 1,000 arbitrary values in every run.
+fn for_all<T: for<'a> Arbitrary<'a>>(test: fn(T)) {
+    const VALUE_BYTES: usize = 128;
+    const CASE_BYTES: u64 = 1_000 * VALUE_BYTES as u64;
+    let property = arbtest::arbtest(|input| {
+        for bytes in input.bytes(input.len())?.chunks(VALUE_BYTES) {
+            // Skip byte sequences that are not a valid value, such as zero for `NonZeroU32`.
+            Unstructured::new(bytes)
+                .arbitrary()
+                .into_iter()
+                .for_each(test);
+        }
+        Ok(())
+    });
+    // The lower half of a seed is the size of the input.
+    property.seed((1 << 32) | CASE_BYTES).run();
+}
+
+fn address(input: &mut Unstructured<'_>) -> arbitrary::Result<SocketAddr> {
+    Ok(SocketAddr::new(input.arbitrary()?, input.arbitrary()?))
+}
+
+fn time(input: &mut Unstructured<'_>) -> arbitrary::Result<SystemTime> {
+    Ok(UNIX_EPOCH + Duration::from_nanos(input.arbitrary()?))
+}
+
+/// A float that is compared by its bits.
+#[derive(Arbitrary, Clone, Debug, Serialize, Deserialize)]
+struct Float(f64);
+
+impl PartialEq for Float {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.to_bits() == other.0.to_bits()
+    }
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Unit;
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Standard {
+    Unit,
+    Empty((), Vec<()>),
+    Numbers(u8, i16, u64, i64, NonZeroU32, Float, bool),
+    Text(char, String, PathBuf),
+    Network(IpAddr, #[arbitrary(with = address)] SocketAddr),
+    Time(Duration, #[arbitrary(with = time)] SystemTime),
+    Sequences(
+        Vec<u8>,
+        [u16; 3],
+        VecDeque<i8>,
+        BTreeSet<u8>,
+        HashSet<String>,
+    ),
+    Maps(BTreeMap<(u8, bool), String>, HashMap<u64, Option<u8>>),
+    Wrappers {
+        option: Option<Box<str>>,
+        result: Result<u8, String>,
+        range: Range<u8>,
+        bound: Bound<u8>,
+    },
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum InternallyTagged {
+    NoFields,
+    Fields { value: Standard },
+    Newtype(Attributes),
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", content = "content")]
+enum AdjacentlyTagged {
+    Unit,
+    Tuple(u8, Standard),
+    Fields { value: Standard },
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(u64),
+    Address(IpAddr),
+    Fields { value: Standard },
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Attributes {
+    #[serde(rename = "other", alias = "former")]
+    renamed: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    optional_value: Option<Standard>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    list: Vec<u8>,
+    #[serde(skip)]
+    #[arbitrary(default)]
+    skipped: u8,
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Flattened {
+    id: u8,
+    #[serde(flatten)]
+    rest: InternallyTagged,
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Supported {
+    Standard(Standard),
+    Wide(u128, i128),
+    UnitStruct(Option<Unit>),
+    InternallyTagged(InternallyTagged),
+    AdjacentlyTagged(AdjacentlyTagged),
+    Untagged(Untagged),
+    Attributes(Attributes),
+    Flattened(Flattened),
+}
+
+#[test]
+fn common_types_and_attributes_round_trip() {
+    for_all(|value: Supported| {
+        for result in round_trips(&value, Supported::Wide(0, 0)) {
+            assert_eq!(
+                result.map_err(|error| error.to_string()).as_ref(),
+                Ok(&value)
+            );
+        }
+    });
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Newtype(Option<u8>);
+
+/// Types with some values that MessagePack or serde cannot represent.
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Ambiguous {
+    Nested(Option<Option<u8>>),
+    Unit { value: Option<()> },
+    Newtype(Vec<Option<Box<Newtype>>>),
+    Keys(BTreeMap<Option<Option<bool>>, u8>),
+    Buffered(Buffered),
+}
+
+#[derive(Arbitrary, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Buffered {
+    Nested { value: Option<Option<u8>> },
+    Wide { value: u128 },
+}
+
+#[test]
+fn values_are_never_altered() {
+    for_all(|value: Ambiguous| {
+        for decoded in round_trips(&value, Ambiguous::Nested(None))
+            .into_iter()
+            .flatten()
+        {
+            assert_eq!(decoded, value);
+        }
+    });
+}
+
+#[test]
+fn only_ambiguous_options_are_rejected() {
+    assert!(
+        round_trips(&Some(None::<u8>), None)
+            .iter()
+            .all(Result::is_err)
+    );
+    assert!(round_trips(&Some(()), None).iter().all(Result::is_err));
+    assert!(round_trips(&Some(Some(1)), None).iter().all(Result::is_ok));
+    assert!(
+        round_trips(&Some(vec![None::<u8>]), None)
+            .iter()
+            .all(Result::is_ok)
+    );
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Chain {
+    End,
+    Link(Box<Chain>),
+}
+
+/// An internally tagged recursive type. Serde buffers such types, which uses more stack per nesting
+/// level.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum TaggedChain {
+    Link { next: Option<Box<TaggedChain>> },
+}
+
+/// Runs `test` with the stack size of a replica's threads.
+fn with_default_stack(test: fn()) {
+    let thread = thread::Builder::new().stack_size(2 << 20).spawn(test);
+    thread.unwrap().join().unwrap();
+}
+
+fn assert_depth_limits<T: Value>(nested: fn(usize) -> T) {
+    let accepted = |depth| round_trips(&nested(depth), nested(1)).map(|result| result.is_ok());
+    assert_eq!(accepted(128), [true, true, true]);
+    assert_eq!(accepted(129), [false, false, true]);
+    assert_eq!(accepted(256), [false, false, true]);
+    assert_eq!(accepted(257), [false, false, false]);
+}
+
+#[test]
+fn values_up_to_the_depth_limits_fit_on_the_stack() {
+    with_default_stack(|| {
+        assert_depth_limits(|depth| {
+            (0..depth).fold(Chain::End, |inner, _| Chain::Link(inner.into()))
+        });
+        assert_depth_limits(|depth| {
+            let link = |next, _| Some(Box::new(TaggedChain::Link { next }));
+            (0..depth).fold(None, link)
+        });
+    });
+}
+
+#[test]
+fn deeply_nested_input_does_not_overflow_the_stack() {
+    with_default_stack(|| {
+        let nested = |level: &[u8]| Bytes::from(level.repeat(100_000));
+        let chain = (Cell::<Chain>::COMMAND_ENCODING.decode)(&nested(b"\x81\xa4Link"));
+        let tagged = (Cell::<TaggedChain>::COMMAND_ENCODING.decode)(&nested(b"\x91"));
+        for error in [chain.unwrap_err(), tagged.unwrap_err()] {
+            assert_eq!(error.to_string(), "depth limit exceeded");
+        }
+    });
+}

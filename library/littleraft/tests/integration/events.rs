@@ -1,0 +1,236 @@
+//! Tests for the events that an observer receives, including the cause that each event reports.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use littleraft::Replica;
+use littleraft::cluster::{MemberChange, MemoryCluster};
+use littleraft::config::Timing;
+use littleraft::error::{StopReason, StorageError};
+use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft::storage::{
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+
+/// All observed events, each with the id of its replica.
+#[derive(Clone, Default)]
+struct EventLog(Arc<Mutex<Vec<(u64, Event)>>>);
+
+impl EventLog {
+    fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
+        let events = self.0.clone();
+        move |event| {
+            events
+                .lock()
+                .expect("lock should not be poisoned")
+                .push((id, event.clone()))
+        }
+    }
+
+    /// Waits until the replica has reported a matching event.
+    fn await_from(&self, id: u64, what: &str, is_it: impl Fn(&Event) -> bool) {
+        self.await_any(what, |by, event| by == id && is_it(event));
+    }
+
+    /// Waits until any replica has reported a matching event.
+    fn await_any(&self, what: &str, is_it: impl Fn(u64, &Event) -> bool) {
+        until(what, || self.has(&is_it).then_some(()));
+    }
+
+    fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
+        let events = self.0.lock().expect("lock should not be poisoned");
+        events.iter().any(|(by, event)| is_it(*by, event))
+    }
+}
+
+#[test]
+fn fsyncs_round_trips_and_traffic_are_reported() {
+    let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
+        let builder = Replica::<Journal>::builder(*id)
+            .members(cluster.clone())
+            .timing(timing())
+            .data_dir(dir.0.join(id.to_string()));
+        let builder = builder.observer(events.listener(*id));
+        builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
+    });
+    let replicas: Vec<_> = replicas.collect();
+    outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
+    events.await_any(
+        "an fsync",
+        |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),
+    );
+    events.await_any("a round trip to a follower", |by, event| {
+        matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < crate::common::TIMEOUT)
+    });
+    events.await_any(
+        "sent bytes",
+        |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
+    );
+    events.await_any(
+        "received bytes",
+        |by, event| matches!(event, Event::Received(from, bytes) if from.0 != by && *bytes > 0),
+    );
+    stop(replicas);
+    events.await_from(1, "the stop event", |event| {
+        matches!(event, Event::Stopped(StopReason::Requested))
+    });
+}
+
+/// The transport's threads also report events.
+#[test]
+fn panicking_observer_does_not_stop_replica() {
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
+    let cluster = members(3);
+    let replicas = cluster.iter().map(|(id, _)| {
+        let is_first = *id == 1;
+        let builder = Replica::<Journal>::builder(*id)
+            .members(cluster.clone())
+            .timing(timing())
+            .data_dir(dir.0.join(id.to_string()));
+        let builder = builder.observer(move |event| {
+            let is_received = matches!(event, Event::Received(..));
+            assert!(!is_first || !is_received, "no observer");
+        });
+        builder
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect("replica should start")
+    });
+    let replicas: Vec<_> = replicas.collect();
+    until("a command is applied", || {
+        outcome(replicas[0].propose("a".into())).ok()
+    });
+    stop(replicas);
+}
+
+/// A storage that reports a full disk while its flag is set.
+struct FillableStorage(MemoryStorage, Arc<AtomicBool>);
+
+impl Storage for FillableStorage {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, bootstrap)
+    }
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        if self.1.load(Ordering::SeqCst) {
+            Err(StorageError::no_space("not a byte is left"))
+        } else {
+            self.0.append(writes)
+        }
+    }
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.0.reader()
+    }
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.0.snapshots()
+    }
+}
+
+#[test]
+fn disk_full_and_disk_free_are_reported() {
+    let (_watchdog, events, full) = (
+        Watchdog::new(),
+        EventLog::default(),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let replica = Replica::<Journal>::builder(1)
+        .members([(1, "one")])
+        .storage(FillableStorage(MemoryStorage::new(), full.clone()))
+        .cluster(MemoryCluster::new().link(1))
+        .observer(events.listener(1))
+        .start(Journal::default)
+        .expect("replica should start");
+    outcome(replica.propose("a".into())).expect("proposal should succeed");
+    full.store(true, Ordering::SeqCst);
+    let waits = replica.propose("b".into());
+    events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
+    full.store(false, Ordering::SeqCst);
+    events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
+    outcome(waits).expect("proposal should succeed once there is space");
+}
+
+/// The only voter has no successor, so it stops without transferring leadership.
+#[test]
+fn closed_connection_starts_an_election_and_appears_in_the_status() {
+    let (events, hosts) = (EventLog::default(), members(2));
+    let builder = |id| {
+        Replica::builder(id)
+            .storage(MemoryStorage::new())
+            .observer(events.listener(id))
+            .timing(Timing {
+                election: Duration::from_secs(100),
+                ..timing()
+            })
+    };
+    let leader = builder(1)
+        .members([hosts[0].clone()])
+        .start(Journal::default)
+        .and_then(await_start)
+        .unwrap();
+    outcome(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
+    events.await_from(1, "the failed dial", |event| {
+        matches!(event, Event::Disconnected(..))
+    });
+    let learner = builder(2)
+        .address(&hosts[1].1)
+        .join([&hosts[0].1])
+        .start(Journal::default)
+        .and_then(await_start)
+        .unwrap();
+    outcome(learner.read(|_| ())).unwrap();
+    events.await_from(1, "the connection", |event| {
+        matches!(event, Event::Reconnected(_))
+    });
+
+    stop([leader]);
+    events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) if id.0 == 1));
+    until("the error in the status", || {
+        learner
+            .status()
+            .disconnected
+            .into_values()
+            .find(|it| it.contains("refused"))
+    });
+}
+
+/// The transport gives no hint here, and it also stays up during a repair.
+#[test]
+fn stopping_leader_notifies_its_followers() {
+    let (events, hub) = (EventLog::default(), MemoryCluster::new());
+    let builder = |id| {
+        let election = Duration::from_secs(100);
+        Replica::builder(id)
+            .storage(MemoryStorage::new())
+            .cluster(hub.link(id))
+            .observer(events.listener(id))
+            .timing(Timing {
+                election,
+                ..timing()
+            })
+    };
+    let leader = builder(1)
+        .members([(1, "one")])
+        .start(Journal::default)
+        .unwrap();
+    outcome(leader.change_members(MemberChange::new().add_learner(2, "two"))).unwrap();
+    let learner = builder(2)
+        .address("two")
+        .join(["one"])
+        .start(Journal::default)
+        .unwrap();
+    outcome(learner.read(|_| ())).unwrap();
+    stop([leader]);
+    events.await_from(2, "an early election", |event| {
+        matches!(
+            event,
+            Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(_)))
+        )
+    });
+}

@@ -1,0 +1,267 @@
+//! Tests for format compatibility. The current version must be able to read the data directories
+//! and every kind of message that earlier versions wrote.
+//!
+//! After the first release, the fixtures must never be regenerated. A change that fails
+//! these tests would lose the data of existing clusters, or prevent replicas of different versions
+//! from communicating. Append new kinds of messages to `fixtures/messages.txt`. Until then,
+//! `UPDATE_FIXTURES=1` writes `fixtures/directory.txt` again.
+
+use std::collections::HashSet;
+use std::io::{self, Read};
+use std::path::Path;
+use std::time::Duration;
+use std::{env, fs, str};
+
+use littleraft::cluster::{Codec, MemberChange, MemoryCluster, Message, ReplicaId, Role};
+use littleraft::config::Timing;
+use littleraft::error::DecodeError;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::{Builder, Context, Replica};
+
+use crate::common::{Dir, Watchdog, outcome, response, stop, until};
+
+/// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
+#[derive(Default)]
+struct Journal(Vec<String>);
+
+impl RawStateMachine for Journal {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = usize;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<usize>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<usize> {
+        let command = String::from_utf8_lossy(&command);
+        self.0.push(command.into_owned());
+        Ok(self.0.len())
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(self.0.join("\n").into_bytes())
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut text = String::new();
+        snapshot.read_to_string(&mut text)?;
+        self.0 = text.lines().map(str::to_owned).collect();
+        Ok(())
+    }
+    fn digest(&self) -> Option<u64> {
+        Some(self.0.iter().map(|command| command.len() as u64).sum())
+    }
+}
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory.txt");
+
+fn builder(dir: &Path) -> Builder<Journal> {
+    Replica::builder(1)
+        .members([(1, "one:7001")])
+        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
+        .data_dir(dir)
+        .cluster(MemoryCluster::new().link(1))
+}
+
+/// Writes several segments, two snapshots and two terms, with commands, sessions, digests and
+/// membership changes. The file `session` has the id of the session.
+fn write_directory_fixture() {
+    let dir = Dir::new("fixture");
+    let start = || {
+        let builder = builder(&dir.0).options(|options| {
+            options.segment_bytes = Some(4096);
+            options.digest_interval = Duration::from_millis(10);
+        });
+        builder.start(Journal::default).expect("starts")
+    };
+    let mut replica = start();
+    let mut session = outcome(replica.register_session()).expect("registers");
+    for count in 1..=60 {
+        let mut options = ProposeOptions::new();
+        if [11, 51].contains(&count) {
+            options = options.request_id(session.next_request_id());
+        }
+        outcome(replica.propose_with(format!("command {count}").into(), options)).expect("commits");
+        if [20, 40].contains(&count) {
+            outcome(replica.take_snapshot()).expect("saves");
+        } else if count == 45 {
+            stop([replica]);
+            replica = start();
+        }
+    }
+    let learners = MemberChange::new()
+        .add_learner(2, "two:7002")
+        .add_learner(3, "three:7003");
+    outcome(replica.change_members(learners.set_priority(1, 3))).expect("changes");
+    let timing = Timing {
+        heartbeat: Duration::from_millis(30),
+        election: Duration::from_millis(300),
+    };
+    outcome(replica.set_timing(timing)).expect("changes");
+    until("a digest", || {
+        (replica.status().last_matching_digest > 60).then_some(())
+    });
+    stop([replica]);
+    fs::write(dir.0.join("session"), session.id().to_string()).expect("writes");
+    fs::write(DIRECTORY, describe_files(&dir.0, Path::new(""))).expect("writes");
+}
+
+#[test]
+fn data_directory_fixture_is_readable() {
+    let _watchdog = Watchdog::new();
+    if env::var_os("UPDATE_FIXTURES").is_some() {
+        write_directory_fixture();
+    }
+    let dir = Dir::new("kept");
+    write_files(&fs::read_to_string(DIRECTORY).expect("reads"), &dir.0);
+    let session = fs::read_to_string(dir.0.join("session")).expect("reads");
+    let replica = builder(&dir.0)
+        .start(Journal::default)
+        .expect("replica should start");
+
+    let commands = outcome(replica.read(|journal| journal.0.clone()));
+    let expected: Vec<String> = (1..=60).map(|number| format!("command {number}")).collect();
+    assert_eq!(commands, Ok(expected));
+
+    let status = replica.status();
+    let members = status.members.iter();
+    let members: Vec<_> = members
+        .map(|member| {
+            (
+                member.id,
+                member.address.as_str(),
+                member.role,
+                member.priority,
+            )
+        })
+        .collect();
+    let expected = [
+        (ReplicaId(1), "one:7001", Some(Role::Voter), 3),
+        (ReplicaId(2), "two:7002", Some(Role::Learner), 0),
+        (ReplicaId(3), "three:7003", Some(Role::Learner), 0),
+    ];
+    assert_eq!(members, expected);
+    let timing = status.cluster_timing.expect("cluster timing should be set");
+    assert_eq!(timing.heartbeat, Duration::from_millis(30));
+    assert_eq!(timing.election, Duration::from_millis(300));
+    assert_ne!(
+        status.last_matching_digest, 0,
+        "the stored digests should match this state"
+    );
+
+    // The snapshot contains the session and its first response. The second response is in the log.
+    for (number, count) in [(1, 11), (2, 51)] {
+        let request_id = RequestId {
+            session: session.parse().expect("id should be a number"),
+            number,
+            settled: 1,
+        };
+        let retried = replica.propose_with(
+            format!("command {count}").into(),
+            ProposeOptions::new().request_id(request_id),
+        );
+        assert_eq!(response(retried), Ok(count));
+    }
+    assert_eq!(outcome(replica.propose("command 61".into())), Ok(61));
+}
+
+/// Each message has three lines: its name, its values, and its bytes.
+#[test]
+fn message_fixtures_round_trip() {
+    let mut kinds = HashSet::new();
+    let mut envelope = Bytes::new();
+    for kept in include_str!("../fixtures/messages.txt").split("\n\n") {
+        let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
+            panic!("expected three lines: {kept}");
+        };
+        let bytes = Bytes::from(from_hex(bytes));
+        let message = Message::from_bytes(bytes.clone());
+        let message = message.unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_eq!(values_of(&message), values, "{name}: {message:?}");
+        assert_eq!(message.to_bytes(), bytes, "{name}: {message:?}");
+        kinds.insert(bytes[ENVELOPE_BYTES]);
+        envelope = bytes.slice(..ENVELOPE_BYTES);
+    }
+    // Every other message kind must be either unknown or listed in `NEWER_KINDS`. This ensures that
+    // the fixture has an example of every kind that existed when it was written.
+    for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
+        let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
+        let is_unknown =
+            matches!(message, Err(DecodeError::Unknown(_, value)) if value == u64::from(kind));
+        assert!(is_unknown, "no fixture for message kind {kind}");
+    }
+}
+
+/// The message kinds that were added after the fixtures were written.
+const NEWER_KINDS: [u8; 0] = [];
+
+/// The size of the header that precedes a message's kind. The header consists of the format
+/// version, seven integers, the instance id and one optional integer.
+const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 25 + 9;
+
+/// Returns the values in a message, in order. Field names are omitted, because they may change.
+fn values_of(message: &Message) -> String {
+    let text = format!("{message:?}");
+    let words = text.split(|char: char| !char.is_alphanumeric());
+    let is_value = |word: &&str| {
+        word.starts_with(|char: char| char.is_ascii_digit()) || ["true", "false"].contains(word)
+    };
+    words.filter(is_value).collect::<Vec<_>>().join(" ")
+}
+
+/// Writes the files that `text` describes. Each description starts with a line that contains the
+/// file name. The following lines contain the file's contents as hex digits, except that a run of
+/// zeros is represented by its length.
+fn write_files(text: &str, dir: &Path) {
+    for file in text.split("file ").skip(1) {
+        let (name, lines) = file
+            .split_once('\n')
+            .expect("name should be on its own line");
+        let mut bytes = Vec::new();
+        for line in lines.lines() {
+            match line.strip_prefix("zeros ") {
+                Some(count) => bytes.resize(
+                    bytes.len() + count.parse::<usize>().expect("count should be a number"),
+                    0,
+                ),
+                None => bytes.extend(from_hex(line)),
+            }
+        }
+        let path = dir.join(name);
+        fs::create_dir_all(path.parent().expect("path should have a parent"))
+            .expect("temp dir should be writable");
+        fs::write(path, bytes).expect("temp dir should be writable");
+    }
+}
+
+/// Describes the files in a subdirectory of `dir` for [`write_files`].
+fn describe_files(dir: &Path, subdirectory: &Path) -> String {
+    let entries = fs::read_dir(dir.join(subdirectory)).expect("lists");
+    let mut names = Vec::from_iter(entries.map(|entry| entry.expect("lists").file_name()));
+    names.sort();
+    let mut text = String::new();
+    for name in names.iter().map(|name| subdirectory.join(name)) {
+        if dir.join(&name).is_dir() {
+            text += &describe_files(dir, &name);
+            continue;
+        }
+        text += &format!("file {}\n", name.display());
+        for line in fs::read(dir.join(&name)).expect("reads").chunks(56) {
+            if line.iter().all(|byte| *byte == 0) {
+                text += &format!("zeros {}", line.len());
+            } else {
+                text.extend(line.iter().map(|byte| format!("{byte:02x}")));
+            }
+            text.push('\n');
+        }
+    }
+    text
+}
+
+fn from_hex(digits: &str) -> Vec<u8> {
+    let pairs = digits.as_bytes().chunks(2);
+    let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+    bytes
+        .collect::<Option<_>>()
+        .expect("fixture should be valid hex")
+}

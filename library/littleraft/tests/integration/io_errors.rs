@@ -1,0 +1,246 @@
+//! Checks that an I/O error from a durable state machine pauses the apply thread, and never causes
+//! an entry to be lost.
+
+use std::io::{self, ErrorKind, Read};
+use std::sync::{Arc, Mutex};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::{ProposeError, StopReason};
+use littleraft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
+};
+use littleraft::status::ApplyError;
+use littleraft::storage::{MemoryStorage, Storage};
+use littleraft::{Builder, Context, Replica};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, TIMEOUT, Watchdog, outcome, stop, timing, until};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Operation {
+    /// Applying the command `write`.
+    Apply,
+    Commit,
+    Restore,
+}
+
+/// The operation that currently fails, and the kind of its error.
+#[derive(Clone, Default)]
+struct Fault(Arc<Mutex<Option<(Operation, ErrorKind)>>>);
+
+impl Fault {
+    fn set(&self, operation: Operation, kind: ErrorKind) {
+        *self.0.lock().unwrap() = Some((operation, kind));
+    }
+
+    fn clear(&self) {
+        *self.0.lock().unwrap() = None;
+    }
+
+    fn check(&self, operation: Operation) -> io::Result<()> {
+        match *self.0.lock().unwrap() {
+            Some((failing, kind)) if failing == operation => Err(kind.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+struct Faulty(Counter, Fault);
+
+impl RawStateMachine for Faulty {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        if command == "write" {
+            self.1.check(Operation::Apply)?;
+        }
+        self.0.apply(command, context)
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.0.snapshot()
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        self.0.restore(snapshot)?;
+        self.1.check(Operation::Restore)
+    }
+}
+
+impl DurableStateMachine for Faulty {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
+        self.1.check(Operation::Commit)?;
+        self.0.commit(upto, library)
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.0.last_persisted()
+    }
+}
+
+/// The parts of a member that survive a restart.
+#[derive(Default)]
+struct Host {
+    log: MemoryStorage,
+    disk: Disk,
+    fault: Fault,
+}
+
+impl Host {
+    fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
+        let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
+        let builder = builder.timing(timing()).storage(self.log.clone());
+        builder
+            .options(|options| options.timeout = TIMEOUT)
+            .start_any(crate::common::prepared(machine))
+            .unwrap()
+    }
+
+    fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
+        let builder = Replica::builder(1).members([(1, "")]).data_dir(&dir.0);
+        let replica = self.start(builder.cluster(MemoryCluster::new().link(1)));
+        outcome(replica.read(|_| ())).unwrap();
+        replica
+    }
+
+    fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
+        let builder = Replica::builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
+        let builder = builder
+            .options(|options| options.retained_entries = Some(10))
+            .options(|options| options.cache_bytes = 1 << 20);
+        self.start(builder.cluster(network.link(id)))
+    }
+}
+
+fn paused(replica: &Replica<Faulty>) -> ApplyError {
+    until("a pause", || {
+        assert_eq!(replica.status().stopped, None);
+        replica.status().apply_error
+    })
+}
+
+fn count(replica: &Replica<Faulty>) -> u64 {
+    outcome(replica.read(|machine| machine.0.count)).unwrap()
+}
+
+#[test]
+fn failed_command_is_retried_without_repeating_others() {
+    let _watchdog = Watchdog::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-apply"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Apply, ErrorKind::Other);
+    let commands = ["first", "write"].map(|command| replica.propose(command.into()));
+    assert_eq!(paused(&replica).kind, ErrorKind::Other);
+    assert_eq!(
+        outcome(replica.propose("more".into())),
+        Err(ProposeError::ApplyPaused)
+    );
+
+    host.fault.clear();
+    assert_eq!(commands.map(outcome), [Ok(1), Ok(2)]);
+    assert_eq!(replica.status().apply_error, None);
+    assert_eq!(outcome(replica.propose("more".into())), Ok(3));
+    stop([replica]);
+}
+
+#[test]
+fn commit_is_retried_on_a_full_disk() {
+    let _watchdog = Watchdog::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-commit"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Commit, ErrorKind::StorageFull);
+    let command = replica.propose("write".into());
+    paused(&replica);
+    host.fault.clear();
+    assert_eq!(outcome(command), Ok(1));
+    assert_eq!(host.disk.at().0, 1);
+    stop([replica]);
+}
+
+#[test]
+fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
+    let _watchdog = Watchdog::new();
+    let (host, dir) = (Host::default(), Dir::new("retry-stop"));
+    let replica = host.start_alone(&dir);
+    host.fault.set(Operation::Apply, ErrorKind::StorageFull);
+    let command = replica.propose("write".into());
+    paused(&replica);
+    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert!(matches!(outcome(command), Err(ProposeError::Unknown(_))));
+
+    host.fault.clear();
+    let replica = host.start_alone(&dir);
+    assert_eq!(count(&replica), 1);
+    stop([replica]);
+}
+
+#[test]
+fn corruption_and_failed_sync_stop_the_replica() {
+    let _watchdog = Watchdog::new();
+    for (operation, kind) in [
+        (Operation::Apply, ErrorKind::InvalidData),
+        (Operation::Commit, ErrorKind::Other),
+    ] {
+        let (host, dir) = (Host::default(), Dir::new("retry-never"));
+        let replica = host.start_alone(&dir);
+        host.fault.set(operation, kind);
+        assert!(outcome(replica.propose("write".into())).is_err());
+        until("the replica to stop", || replica.status().stopped);
+        let reason = outcome(replica.stop());
+        match kind {
+            ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
+            _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
+        }
+    }
+}
+
+#[test]
+fn paused_leader_transfers_leadership() {
+    let _watchdog = Watchdog::new();
+    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
+    let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id, &network));
+    let leader = until("a leader", || replicas[0].status().leader);
+    let old = leader.0 as usize - 1;
+    let other = &replicas[(old + 1) % 3];
+    hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
+    assert_eq!(outcome(other.propose("write".into())), Ok(1));
+    paused(&replicas[old]);
+    until("a new leader", || {
+        other.status().leader.filter(|id| *id != leader)
+    });
+    assert_eq!(outcome(other.propose("write".into())), Ok(2));
+
+    hosts[old].fault.clear();
+    assert_eq!(count(&replicas[old]), 2);
+    stop(replicas);
+}
+
+#[test]
+fn snapshot_is_restored_once_there_is_space() {
+    let _watchdog = Watchdog::new();
+    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
+    let start = |id: u64| hosts[id as usize - 1].start_member(id, &network);
+    let [first, second, third] = [1, 2, 3].map(start);
+    assert_eq!(count(&third), 0);
+    stop([third]);
+    let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
+    let total = until("compacted logs", || {
+        let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
+        let total = commands
+            .into_iter()
+            .map(|pending| outcome(pending).unwrap())
+            .max();
+        total.filter(|_| hosts[..2].iter().all(is_compacted))
+    });
+    hosts[2]
+        .fault
+        .set(Operation::Restore, ErrorKind::StorageFull);
+    let third = start(3);
+    paused(&third);
+    hosts[2].fault.clear();
+    assert_eq!(count(&third), total);
+    stop([first, second, third]);
+}

@@ -1,0 +1,96 @@
+//! Leader-only work.
+
+use std::sync::atomic::Ordering;
+
+use littleraft::error::{ProposeError, StopReason};
+use littleraft::status::State;
+
+use crate::common::{Journal, TestCluster, outcome, until};
+
+#[test]
+fn leadership_waits_until_earlier_terms_are_applied() {
+    let mut cluster = TestCluster::new(3);
+    let (old, new) = (cluster.leader(), cluster.follower());
+    let slow = Journal::default();
+    let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
+    stuck.store(true, Ordering::SeqCst);
+    cluster.kill(new);
+    cluster.start_with(new, slow, |builder| builder);
+    outcome(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+
+    let leadership = cluster.at(new).leadership();
+    let elected = cluster
+        .at(new)
+        .status_when(|status| status.state == State::Leader);
+    let elect = || {
+        _ = outcome(
+            cluster
+                .at(cluster.leader())
+                .transfer_leadership(Some(new.into())),
+        )
+    };
+    until("the new leader is elected", || {
+        elect();
+        elected.is_ready().then_some(())
+    });
+    assert!(!leadership.is_ready());
+
+    stuck.store(false, Ordering::SeqCst);
+    until("the leadership is ready", || {
+        elect();
+        leadership.is_ready().then_some(())
+    });
+    let seen = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
+    assert_eq!(seen.expect("read should succeed").value, 1);
+}
+
+#[test]
+fn deposed_leader_is_notified_and_fenced() {
+    let cluster = TestCluster::new(3);
+    let (old, leadership) = until("a leader applies a command", || {
+        let id = cluster.leader();
+        let leadership = cluster.at(id).leadership();
+        let leadership = leadership
+            .wait_timeout(crate::common::timing().election)
+            .ok()?
+            .ok()?;
+        outcome(leadership.propose("in time".into())).ok()?;
+        Some((id, leadership))
+    });
+    let lost = leadership.lost();
+    cluster.hub.isolate(old);
+    assert_eq!(outcome(lost), Ok(()));
+    until("a later term", || {
+        let is_later = |id| id != old && cluster.at(id).status().term > leadership.term();
+        (1..=3).any(is_later).then_some(())
+    });
+    cluster.hub.heal();
+    let knows_successor = {
+        let term = leadership.term();
+        cluster
+            .at(old)
+            .status_when(move |status| status.term > term && status.leader.is_some())
+    };
+    outcome(knows_successor).expect("replica should be running");
+
+    let late = outcome(leadership.propose("late".into()));
+    assert!(
+        matches!(late, Err(ProposeError::TermMismatch { .. })),
+        "{late:?}"
+    );
+}
+
+#[test]
+fn stop_ends_leadership_with_its_reason() {
+    let cluster = TestCluster::new(1);
+    let leadership = outcome(cluster.at(1).leadership()).expect("replica should be elected");
+    let lost = leadership.lost();
+    assert!(!lost.is_ready());
+    outcome(cluster.at(1).stop()).expect("replica should stop cleanly");
+    assert_eq!(outcome(lost), Err(StopReason::Requested));
+    let again = outcome(cluster.at(1).leadership());
+    assert_eq!(again.err(), Some(StopReason::Requested));
+}

@@ -1,0 +1,288 @@
+//! Membership changes under load, on real disks and sockets.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use littleraft::Replica;
+use littleraft::cluster::{MemberChange, ReplicaId, Role};
+use littleraft::error::{ProposeError, StopReason};
+use littleraft::status::State;
+
+use crate::common::{
+    Dir, Journal, TestCluster, await_start, members, outcome, stop, timing, until,
+};
+
+fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
+    builder
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start")
+}
+
+fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+    let builder = Replica::builder(id)
+        .members(members.to_vec())
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
+    builder
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start")
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+fn voters(replica: &Replica<Journal>) -> Vec<u64> {
+    let status = replica.status();
+    let voters = status.members.iter();
+    let voters = voters.filter(|member| member.role == Some(Role::Voter));
+    voters.map(|member| member.id.0).collect()
+}
+
+fn leader(cluster: &[&Replica<Journal>]) -> ReplicaId {
+    until("a leader", || {
+        cluster.iter().find_map(|replica| replica.status().leader)
+    })
+}
+
+/// Five initial members are replaced by five new replicas, one at a time, under load. No initial
+/// member remains at the end.
+#[test]
+fn all_members_are_replaced_under_load() {
+    const COUNT: usize = 5;
+    let dir = Dir::new("rolled");
+    let everybody = members(2 * COUNT as u64);
+    let mut members = everybody[..COUNT].to_vec();
+    let mut cluster: Vec<Replica<Journal>> = members
+        .iter()
+        .map(|(id, _)| bootstrap(*id, &members, &dir.0))
+        .collect();
+    leader(&cluster.iter().collect::<Vec<_>>());
+
+    members.push(everybody[COUNT].clone());
+    let newest = join(COUNT as u64 + 1, &members, &dir.0);
+    cluster.push(newest.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    let load = {
+        let stop = stop.clone();
+        thread::spawn(move || propose_until(&stop, &newest))
+    };
+    for old in 1..=COUNT {
+        let (new, at) = &everybody[old + COUNT - 1];
+        let another = MemberChange::new().add(*new, at.clone());
+        outcome(cluster[1].change_members(another)).expect("replica should be added");
+        let away = MemberChange::new().remove(old as u64);
+        let left = outcome(cluster[COUNT].change_members(away)).expect("removal should succeed");
+        assert!(left.member(ReplicaId(old as u64)).is_none());
+        let gone = cluster.remove(0);
+        let reason = until("the removed replica stops", || gone.status().stopped);
+        assert_eq!(reason, StopReason::Removed);
+        members.remove(0);
+        if let Some(next) = everybody.get(old + COUNT) {
+            members.push(next.clone());
+            cluster.push(join(next.0, &members, &dir.0));
+        }
+    }
+    stop.store(true, Ordering::Relaxed);
+    let acknowledged = load.join().expect("thread should not panic");
+    assert!(acknowledged.len() > 10, "{} commands", acknowledged.len());
+    let ids: Vec<u64> = everybody[COUNT..].iter().map(|(id, _)| *id).collect();
+    for replica in &cluster {
+        until("all new members are voters", || {
+            (voters(replica) == ids).then_some(())
+        });
+        let mut there = commands(replica);
+        let count = there.len();
+        there.sort();
+        assert!(
+            acknowledged
+                .iter()
+                .all(|command| there.binary_search(command).is_ok())
+        );
+        there.dedup();
+        assert_eq!(there.len(), count, "a command was applied twice");
+    }
+    // Each replica has stored its identity and its cluster id, so the replicas can restart even
+    // though no initial member remains.
+    crate::common::stop(cluster);
+    let cluster: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
+    assert_eq!(voters(&cluster[0]), ids);
+    outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
+}
+
+/// Proposes commands until `stop` is set, and returns the commands that were acknowledged.
+fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
+    let mut acknowledged = Vec::new();
+    for number in 1.. {
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
+        let command = format!("command {number}");
+        match outcome(replica.propose(command.clone().into())) {
+            Ok(_) => acknowledged.push(command),
+            Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+    acknowledged
+}
+
+#[test]
+fn leader_that_removes_itself_transfers_leadership_and_stops() {
+    let cluster = TestCluster::stable(3);
+    let leader = cluster.leader();
+    let removed = cluster
+        .at(leader)
+        .change_members(MemberChange::new().remove(leader));
+    let left = outcome(removed).expect("removal should succeed");
+    assert_eq!(left.members.len(), 2);
+    let reason = until("the removed leader stops", || {
+        cluster.at(leader).status().stopped
+    });
+    assert_eq!(reason, StopReason::Removed);
+    assert!(!reason.is_failure());
+    assert_eq!(
+        outcome(cluster.at(leader).propose("x".into())),
+        Err(ProposeError::Stopped)
+    );
+    let other = if leader == 1 { 2 } else { 1 };
+    // A proposal that is forwarded to the old leader while it stops has an unknown outcome.
+    until("there is a new leader", || {
+        let followed = cluster.at(other).status().leader;
+        followed.filter(|id| id.0 != leader)
+    });
+    outcome(cluster.at(other).propose("on".into())).expect("cluster should accept writes");
+}
+
+#[test]
+fn invalid_changes_are_rejected_with_reason() {
+    let cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    let version = until("the data directories are bound", || {
+        let status = cluster.at(follower).status();
+        let bound = status
+            .members
+            .iter()
+            .all(|member| member.directory_id.is_some());
+        bound.then_some(status.members_version)
+    });
+    let soon = || MemberChange::new().timeout(Duration::from_secs(5));
+    let alike = littleraft::config::Timing {
+        heartbeat: Duration::from_secs(1),
+        election: Duration::from_secs(1),
+    };
+    let refused = [
+        (soon().remove(9), "replica 9 is not a member"),
+        (soon().add(3, "other"), "replica 3 is already a member"),
+        (
+            soon().remove(1).remove(2).remove(3),
+            "no voter would remain",
+        ),
+        (soon().promote(8), "replica 8 is not a member"),
+        (
+            soon().remove(3).if_version(version + 7),
+            &format!("expected {}, found {version}", version + 7),
+        ),
+        (soon().add(7, "1"), "is the address of replica 1"),
+    ];
+    let rejected = outcome(cluster.at(1).set_timing(alike)).expect_err("timing should be rejected");
+    assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
+    for (change, text) in refused {
+        for id in [leader, follower] {
+            let error = outcome(cluster.at(id).change_members(change.clone()));
+            let error = error.expect_err("change should be rejected");
+            assert!(error.to_string().contains(text), "{error}");
+            assert!(error.to_string().contains("nothing was changed"), "{error}");
+        }
+    }
+    assert_eq!(cluster.at(leader).status().members_version, version);
+}
+
+#[test]
+fn leadership_returns_to_preferred_member_and_timing_is_shared() {
+    let mut cluster = TestCluster::new(3);
+    let (leader, preferred) = (cluster.leader(), cluster.follower());
+    let prefer = MemberChange::new().set_priority(preferred, 5);
+    outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
+    until("the preferred member is the leader", || {
+        (cluster.leader() == preferred).then_some(())
+    });
+    cluster.kill(preferred);
+    let other = cluster.leader();
+    outcome(cluster.at(other).propose("x".into())).expect("cluster should accept writes");
+    cluster.start(preferred);
+    until("the preferred member is the leader again", || {
+        let status = cluster.at(preferred).status();
+        (status.state == State::Leader).then_some(())
+    });
+    let slow = littleraft::config::Timing {
+        heartbeat: Duration::from_millis(70),
+        election: Duration::from_millis(900),
+    };
+    let changed = outcome(cluster.at(other).set_timing(slow)).expect("change should succeed");
+    assert_eq!(changed.timing, Some(slow));
+    for replica in cluster.running() {
+        let uses_it = || (replica.status().timing == slow).then_some(());
+        until("all replicas use the new timing", uses_it);
+    }
+}
+
+/// The replica that has moved is still configured with the original list of initial members,
+/// because that list identifies the cluster.
+#[test]
+fn initial_member_moves_to_new_address() {
+    let dir = Dir::new("moved");
+    let mut initial_members = members(4);
+    let (_, there) = initial_members
+        .pop()
+        .expect("member list should not be empty");
+    let bootstrap = |id: &u64| bootstrap(*id, &initial_members, &dir.0);
+    let [first, second, third] = [1, 2, 3].map(|id| bootstrap(&id));
+    leader(&[&first, &second, &third]);
+    stop([third]);
+    let change = MemberChange::new().set_address(3, &there);
+    outcome(first.change_members(change)).expect("a majority should be up");
+    outcome(second.propose("x".into())).expect("proposal should succeed");
+    let third = Replica::builder(3)
+        .members(initial_members.clone())
+        .listen(&there);
+    let third = third.data_dir(dir.0.join("3")).timing(timing());
+    let third = third
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
+    assert_eq!(commands(&third), ["x"]);
+}
+
+#[test]
+fn stopping_leader_transfers_leadership() {
+    let mut cluster = TestCluster::stable(3);
+    let leader = cluster.leader();
+    cluster.kill(leader);
+    let successor = cluster.leader();
+    assert_ne!(successor, leader);
+    outcome(cluster.at(successor).propose("on".into())).expect("proposal should succeed");
+}
+
+/// If the caller starts a new member only after adding it, the member cannot be promoted during the
+/// call. The call must therefore be able to return as soon as the change is committed.
+#[test]
+fn addition_can_complete_once_committed() {
+    let cluster = TestCluster::stable(3);
+    let change = MemberChange::new().add(4, "nobody").no_wait_for_promotion();
+    let joined = outcome(cluster.at(cluster.follower()).change_members(change))
+        .expect("replica should be added");
+    let member = joined
+        .member(ReplicaId(4))
+        .expect("replica should be a member");
+    assert!(member.promote_when_caught_up);
+    assert!(!joined.is_voter(ReplicaId(4)));
+}

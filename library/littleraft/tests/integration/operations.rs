@@ -1,0 +1,71 @@
+//! Pending operations that end with a timeout or a stop.
+
+use std::time::Duration;
+
+use littleraft::Replica;
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::request::ProposeOptions;
+use littleraft::status::Status;
+use littleraft::storage::MemoryStorage;
+
+use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing};
+
+fn timeout(time: Duration) -> ProposeOptions {
+    ProposeOptions::new().timeout(time)
+}
+
+#[test]
+fn command_without_leader_times_out() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.leader();
+    let first = outcome(
+        cluster
+            .at(leader)
+            .propose_with("first".into(), timeout(TIMEOUT)),
+    )
+    .expect("proposal should succeed");
+    assert_eq!(first.response, 1);
+    let status = outcome(
+        cluster
+            .at(leader)
+            .status_when(move |status| status.applied >= first.index),
+    );
+    assert!(status.is_ok());
+    cluster.hub.isolate(leader);
+    let soon = Duration::from_millis(100);
+    let lost = outcome(
+        cluster
+            .at(leader)
+            .propose_with("lost".into(), timeout(soon)),
+    );
+    assert_eq!(
+        lost,
+        Err(ProposeError::Unknown(UnknownCause::Timeout)),
+        "the entry is already in the log"
+    );
+    let alone = |status: &Status| status.leader.is_none();
+    outcome(cluster.at(leader).status_when(alone)).expect("leader should step down");
+    let none = outcome(
+        cluster
+            .at(leader)
+            .propose_with("none".into(), timeout(soon)),
+    );
+    assert_eq!(none, Err(ProposeError::NoLeader));
+}
+
+#[test]
+fn stop_completes_all_pending_operations() {
+    let _watchdog = Watchdog::new();
+    let alone = Replica::builder(1).members([(1, "1"), (2, "2")]);
+    let alone = alone.storage(MemoryStorage::new()).timing(timing());
+    let replica = alone.cluster(MemoryCluster::new().link(1));
+    let replica = replica
+        .start(Journal::default)
+        .expect("replica should start");
+    let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
+    let never = replica.status_when(|status| status.leader.is_some());
+    outcome(replica.stop()).expect("replica should stop cleanly");
+    assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
+    outcome(never).expect_err("waiting for a status should fail after the stop");
+}

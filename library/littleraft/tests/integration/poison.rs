@@ -1,0 +1,148 @@
+//! Poison entries, which make the state machine panic until its binary is corrected.
+
+use std::io::{self, Read};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::{ProposeError, StopReason, UnknownCause};
+use littleraft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
+};
+use littleraft::request::ProposeOptions;
+use littleraft::{Builder, Context, Replica};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, outcome, prepared, response, stop, timing, until,
+};
+
+/// Replicas with data directories.
+struct TestCluster {
+    hub: MemoryCluster,
+    dir: Dir,
+    count: u64,
+    _watchdog: Watchdog,
+}
+
+impl TestCluster {
+    fn new(name: &str, count: u64) -> Self {
+        Self {
+            hub: MemoryCluster::new(),
+            dir: Dir::new(&format!("poison-{name}")),
+            count,
+            _watchdog: Watchdog::new(),
+        }
+    }
+
+    fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
+        Replica::builder(id)
+            .members((1..=self.count).map(|id| (id, format!("place {id}"))))
+            .timing(timing())
+            .options(|options| options.timeout = TIMEOUT)
+            .data_dir(self.dir.0.join(id.to_string()))
+            .cluster(self.hub.link(id))
+    }
+
+    /// Starts a replica that panics on the command `panic`, unless it is `corrected`.
+    fn start(&self, id: u64, corrected: bool) -> Replica<Journal> {
+        let journal = move || Journal {
+            mended: corrected,
+            ..Journal::default()
+        };
+        self.builder(id)
+            .start(journal)
+            .expect("replica should start")
+    }
+}
+
+/// Waits until the replica has stopped at a poison entry, and returns the index of that entry.
+fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
+    until("the replica stops", || replica.status().stopped);
+    match outcome(replica.stop()) {
+        Err(StopReason::Command { index, .. }) => index,
+        other => panic!("unexpected stop result: {other:?}"),
+    }
+}
+
+#[test]
+fn corrected_binary_continues_a_stopped_cluster() {
+    let cluster = TestCluster::new("cluster", 3);
+    let replicas = [1, 2, 3].map(|id| cluster.start(id, false));
+    assert_eq!(outcome(replicas[0].propose("before".into())), Ok(1));
+    drop(replicas[0].propose("panic".into()));
+
+    // The last replica may lose its quorum before it learns that the entry is committed.
+    let stopped = until("a majority has stopped", || {
+        let stopped = Vec::from_iter(replicas.iter().filter(|it| it.status().stopped.is_some()));
+        (stopped.len() >= 2).then_some(stopped)
+    });
+    let index = poison_index(stopped[0]);
+    assert_eq!(poison_index(stopped[1]), index);
+    stop(replicas);
+
+    let replicas = [1, 2, 3].map(|id| cluster.start(id, true));
+    assert_eq!(outcome(replicas[0].propose("after".into())), Ok(3));
+    for replica in &replicas {
+        let commands = outcome(replica.read(|journal| journal.commands.clone()));
+        assert_eq!(commands.unwrap(), ["before", "panic", "after"]);
+    }
+    let entries = until("the entry is exported", || {
+        let entries = outcome(replicas[0].export_entries(index, 1)).unwrap();
+        Some(entries).filter(|entries| !entries.is_empty())
+    });
+    assert_eq!(entries[0].payload, "panic");
+}
+
+/// A durable counter that panics on the command `panic`, after counting it.
+struct Fragile(Counter);
+
+impl RawStateMachine for Fragile {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+    const RESPONSE_ENCODING: Option<Encoding<u64>> = Counter::RESPONSE_ENCODING;
+
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        let count = self.0.apply(command.clone(), context)?;
+        assert_ne!(command, "panic");
+        Ok(count)
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        self.0.snapshot()
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        self.0.restore(snapshot)
+    }
+}
+
+impl DurableStateMachine for Fragile {
+    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
+        self.0.commit(upto, library)
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.0.last_persisted()
+    }
+}
+
+#[test]
+fn corrected_binary_applies_the_command_exactly_once() {
+    let (cluster, disk) = (TestCluster::new("durable", 1), Disk::default());
+    let fragile = prepared(Fragile(Counter::open(&disk)));
+    let replica = cluster.builder(1).start_any(fragile).unwrap();
+    let mut session = outcome(replica.register_session()).unwrap();
+    let options = ProposeOptions::new().request_id(session.next_request_id());
+    assert_eq!(
+        response(replica.propose_with("panic".into(), options)),
+        Err(ProposeError::Unknown(UnknownCause::Stopped))
+    );
+    poison_index(&replica);
+
+    let corrected = prepared(Counter::open(&disk));
+    let replica = cluster.builder(1).start_any(corrected).unwrap();
+    let retry = replica.propose_with("panic".into(), options);
+    assert_eq!(response(retry), Ok(1));
+    assert_eq!(outcome(replica.propose("+".into())), Ok(2));
+}

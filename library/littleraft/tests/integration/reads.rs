@@ -1,0 +1,151 @@
+//! Linearizable reads, lease reads, reads at an index and stale reads.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use littleraft::Builder;
+use littleraft::config::Timing;
+use littleraft::error::{ProposeError, ReadError, UnknownCause};
+
+use crate::common::{Journal, TestCluster, outcome, until};
+
+#[test]
+fn read_at_least_sees_write_on_any_replica() {
+    let test_cluster = TestCluster::stable(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    for number in 1..=50 {
+        outcome(test_cluster.at(leader).propose(format!("{number}").into()))
+            .expect("proposal should succeed");
+        let token = test_cluster.at(leader).status().applied;
+        let read = test_cluster
+            .at(follower)
+            .read_at_least(token, |journal| journal.commands.len());
+        assert_eq!(outcome(read), Ok(number));
+    }
+    let index = test_cluster.at(leader).status().last_index + 1_000;
+    let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
+    assert_eq!(error, Err(ReadError::NotReached { index }));
+}
+
+#[test]
+fn any_replica_can_query_the_leader() {
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let term = test_cluster.at(leader).status().term;
+    for asks in [leader, follower] {
+        let answer = outcome(test_cluster.at(asks).query_leader("who leads"));
+        assert_eq!(
+            answer,
+            Ok(format!("{asks} asks who leads in term {term}").into())
+        );
+    }
+    let (bytes, max_bytes) = ((16 << 10) + 1, 16 << 10);
+    let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
+    assert_eq!(too_long, Err(ReadError::TooLarge { bytes, max_bytes }));
+
+    test_cluster.kill(leader);
+    // The query is first sent to the failed leader.
+    let answer = outcome(test_cluster.at(follower).query_leader("who leads"))
+        .expect("query should be retried");
+    assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
+}
+
+#[test]
+fn stale_read_reports_time_since_last_contact() {
+    let mut test_cluster = TestCluster::new(3);
+    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    let token = test_cluster.at(leader).status().applied;
+    outcome(test_cluster.at(follower).read_at_least(token, |_| ()))
+        .expect("follower should apply the write");
+    let stale = || {
+        outcome(
+            test_cluster
+                .at(follower)
+                .read_stale(|journal| journal.commands.len()),
+        )
+    };
+    let fresh = stale().expect("read should succeed");
+    assert_eq!(fresh.value, 1);
+    assert!(fresh.applied >= token);
+    let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
+    others.for_each(|id| test_cluster.kill(id));
+    let alone = until("the follower is out of contact", || {
+        let read = outcome(
+            test_cluster
+                .at(follower)
+                .read_stale(|journal| journal.commands.len()),
+        );
+        let read = read.expect("stale read should not need a quorum");
+        (read.since_last_contact > Duration::from_millis(300)).then_some(read)
+    });
+    assert_eq!(alone.value, 1);
+    test_cluster.kill(follower);
+    test_cluster.start(follower);
+    let restarted =
+        outcome(test_cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
+    assert_eq!(restarted.since_last_contact, Duration::MAX);
+}
+
+/// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a
+/// read.
+#[test]
+fn lease_read_needs_no_round_trip() {
+    let (longest, drift) = (Duration::from_secs(2), Duration::from_millis(1));
+    let slow = Timing {
+        heartbeat: Duration::from_millis(20),
+        election: Duration::from_secs(2),
+    };
+    let leases = |builder: Builder<Journal>| {
+        let builder = builder.timing(slow).options(|options| {
+            (options.lease_duration, options.clock_drift) = (Some(longest), drift)
+        });
+        builder.options(|options| options.timeout = Duration::from_secs(20))
+    };
+    let mut test_cluster = TestCluster::with(3, leases);
+    let leader = until("a leader", || {
+        let mut running = test_cluster.running();
+        let leader =
+            running.find(|replica| replica.status().state == littleraft::status::State::Leader);
+        leader.map(|replica| replica.id().0)
+    });
+    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    until("all followers have granted the lease", || {
+        let applied = |id| test_cluster.at(id).status().applied;
+        let all = [1, 2, 3].map(applied);
+        (all == [all[0]; 3]).then_some(())
+    });
+    let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
+    others.for_each(|id| test_cluster.kill(id));
+    let read = outcome(
+        test_cluster
+            .at(leader)
+            .read(|journal| journal.commands.len()),
+    );
+    assert_eq!(read, Ok(1));
+}
+
+#[test]
+fn read_after_blocked_command_times_out() {
+    let machine = Journal::default();
+    let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
+    hangs.store(true, Ordering::SeqCst);
+    let mut test_cluster = TestCluster::new(1);
+    test_cluster.kill(1);
+    let soon = |builder: Builder<Journal>| {
+        builder.options(|options| options.timeout = Duration::from_millis(500))
+    };
+    test_cluster.start_with(1, machine, soon);
+    let stuck = test_cluster.at(1).propose("stuck".into());
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+    let read = outcome(test_cluster.at(1).read(|journal| journal.commands.len()));
+    assert_eq!(read, Err(ReadError::MachineBusy));
+    assert_eq!(
+        outcome(stuck),
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
+    );
+    hangs.store(false, Ordering::SeqCst);
+    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(2));
+}

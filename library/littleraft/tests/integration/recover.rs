@@ -1,0 +1,423 @@
+//! Quorum-loss recovery from a surviving replica, on real disks and sockets.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use littleraft::Replica;
+use littleraft::cluster::{Codec, MemberChange, ReplicaId, Role};
+use littleraft::raw::{Bytes, LogId, RawStateMachine};
+use littleraft::status::State;
+use littleraft::storage::{Identity, Opened, SnapshotMeta, Storage};
+use littleraft_node::WalStorage;
+use littleraft_tools::RecoverError;
+use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+
+type Members = [(u64, String)];
+
+fn dir(of: &Dir, id: u64) -> PathBuf {
+    of.0.join(id.to_string())
+}
+
+fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
+    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = builder
+        .data_dir(dir(at, id))
+        .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)));
+    builder
+        .timing(timing())
+        .start_any(crate::common::prepared(machine))
+        .and_then(await_start)
+        .expect("replica should start")
+}
+
+fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
+    bootstrap(id, members, at, Journal::default())
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
+    let status = replica.status();
+    let voters = status.members.iter();
+    let voters = voters.filter(|member| member.role == Some(Role::Voter));
+    voters.map(|member| member.id.0).collect()
+}
+
+fn leads<M: RawStateMachine>(replica: &Replica<M>) {
+    until("the replica is the leader", || {
+        (replica.status().state == State::Leader).then_some(())
+    });
+}
+
+fn accept() -> Recovery {
+    Recovery::accept_data_loss()
+}
+
+/// Two of three replicas are lost, and the third is recovered as a single-member cluster. The lost
+/// replicas later restart without affecting the recovered cluster, and a new replica joins it.
+#[test]
+fn p59_survivor_continues_alone_and_rejects_old_members() {
+    let _watchdog = Watchdog::new();
+    let at = Dir::new("recover");
+    let everybody = members(4);
+    let old = &everybody[..3];
+    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, old, &at)).collect();
+    let mut acknowledged = Vec::new();
+    for number in 0..70 {
+        acknowledged.push(format!("command {number}"));
+        let command = acknowledged[number].clone();
+        outcome(test_cluster[0].propose(command.into())).expect("proposal should succeed");
+    }
+    let old_cluster = test_cluster[0].status().cluster_id;
+    until("the survivor has all commands", || {
+        (commands(&test_cluster[0]).len() == 70).then_some(())
+    });
+    stop(test_cluster);
+
+    // Inspecting the survivor changes nothing, so it can be repeated.
+    let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
+    assert_eq!(inspect_cluster(dir(&at, 1)).expect("again"), survivor);
+    assert_eq!(survivor.replica, ReplicaId(1));
+    assert_eq!(survivor.cluster, old_cluster);
+    assert_eq!(survivor.membership.voters().count(), 3);
+    assert!(
+        survivor.snapshot.is_some(),
+        "the commands should have triggered a snapshot"
+    );
+    assert!(survivor.last.index > 70 && survivor.committed <= survivor.last.index);
+
+    let recovery = accept().first_command("a new age");
+    let recovered = recover_cluster(dir(&at, 1), &recovery).expect("recovery should succeed");
+    acknowledged.push("a new age".into());
+    assert_eq!(recovered.survivor, survivor);
+    assert_eq!(recovered.member.id, ReplicaId(1));
+    assert_ne!(recovered.cluster, old_cluster);
+    // Recovery is idempotent.
+    let again = recover_cluster(dir(&at, 1), &recovery).expect("repeated recovery should succeed");
+    assert_eq!(again.cluster, recovered.cluster);
+
+    // The survivor starts with its usual settings, and becomes the leader of a single-member
+    // cluster.
+    let first = journal(1, old, &at);
+    leads(&first);
+    assert_eq!(first.status().cluster_id, recovered.cluster);
+    assert_eq!(commands(&first), acknowledged);
+    assert_eq!(voters(&first), [1]);
+    assert!(first.status().term > survivor.term);
+    outcome(first.propose("alone".into())).expect("proposal should succeed");
+    acknowledged.push("alone".into());
+
+    // The old members restart and form a majority of the old cluster. The two clusters run
+    // independently.
+    let term = first.status().term;
+    let second = journal(2, old, &at);
+    let reason = until("a rejection", || second.status().rejected).reason;
+    let expected = format!(
+        "it belongs to cluster {:016x}, this replica to {old_cluster:016x}",
+        recovered.cluster
+    );
+    assert!(reason.contains(&expected), "{reason}");
+    let back = [second, journal(3, old, &at)];
+    outcome(back[0].propose("of the old group".into()))
+        .expect("the old members should form a majority");
+    assert_eq!(commands(&first), acknowledged);
+    assert_eq!(
+        commands(&back[1]).len(),
+        71,
+        "the old cluster should have no writes from the new one"
+    );
+    assert_eq!((first.status().term, voters(&first)), (term, vec![1]));
+    assert_eq!(first.status().stopped, None);
+    stop(back);
+
+    // A new member can join as usual, and so can an old member whose data directory was wiped.
+    let mut known = vec![old[0].clone(), everybody[3].clone()];
+    let mut joined = Vec::new();
+    for id in [4, 2] {
+        if id == 2 {
+            fs::remove_dir_all(dir(&at, 2)).expect("delete should succeed");
+            known.push(old[1].clone());
+        }
+        let builder = Replica::<Journal>::builder(id)
+            .members(known.clone())
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+        let builder = builder.data_dir(dir(&at, id)).timing(timing());
+        joined.push(
+            builder
+                .start(Journal::default)
+                .and_then(await_start)
+                .expect("replica should start"),
+        );
+        let address = everybody[id as usize - 1].1.clone();
+        let change = MemberChange::new().add(id, address);
+        outcome(first.change_members(change)).expect("replica should be added");
+    }
+    outcome(joined[0].propose("together".into())).expect("proposal should succeed");
+    acknowledged.push("together".into());
+    for replica in &joined {
+        assert_eq!(commands(replica), acknowledged);
+    }
+    joined.push(first);
+    stop(joined);
+
+    // The members keep their state after a restart with the same settings.
+    let first = journal(1, old, &at);
+    let builder = Replica::<Journal>::builder(4)
+        .members(known)
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let builder = builder.data_dir(dir(&at, 4)).timing(timing());
+    let fourth = builder
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start");
+    assert_eq!(commands(&fourth), acknowledged);
+    assert_eq!(voters(&first), [1, 2, 4]);
+}
+
+/// An entry that is uncommitted on the surviving replica may have been committed by the lost
+/// replicas, so recovery treats the entry as committed. Inspecting the replica before the recovery
+/// reports such entries.
+#[test]
+fn recovery_commits_uncommitted_entries() {
+    let _watchdog = Watchdog::new();
+    let at = Dir::new("recover-uncommitted");
+    let everybody = members(3);
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    // The leader must not step down between losing its followers and appending the last entry.
+    let mut patient = timing();
+    patient.election = std::time::Duration::from_secs(5);
+    outcome(test_cluster[0].set_timing(patient)).expect("timing should be accepted");
+    outcome(test_cluster[0].propose("sure".into())).expect("proposal should succeed");
+    let leader = until("a leader", || {
+        let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;
+        test_cluster.iter().position(is_leader)
+    });
+    let leader = test_cluster.swap_remove(leader);
+    stop(test_cluster);
+    let before = leader.status().last_index;
+    let pending = leader.propose("perhaps".into());
+    until("the entry is durable", || {
+        (leader.status().durable > before).then_some(())
+    });
+    let id = leader.id().0;
+    stop([leader]);
+    drop(pending);
+
+    let survivor = inspect_cluster(dir(&at, id)).expect("inspection should succeed");
+    assert!(survivor.last.index > survivor.committed, "{survivor:?}");
+    recover_cluster(dir(&at, id), &accept()).expect("recovery should succeed");
+    let alone = journal(id, &everybody, &at);
+    assert_eq!(commands(&alone), ["sure", "perhaps"]);
+}
+
+fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
+    let cluster = inspect_cluster(dir(at, id))
+        .expect("inspection should succeed")
+        .cluster;
+    let bootstrap = Identity {
+        cluster,
+        replica: ReplicaId(id),
+        directory_id: 1,
+        initial_members: Vec::new(),
+        incarnation: 0,
+    };
+    let mut storage = WalStorage::new(dir(at, id));
+    let opened = storage.open(&bootstrap).expect("storage should open");
+    (storage, opened)
+}
+
+/// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
+/// after receiving it. Returns the position of the snapshot.
+fn receive(at: &Dir, from: u64, to: u64) -> LogId {
+    let (sender, opened) = open(at, from);
+    let (receiver, _) = open(at, to);
+    let base = opened.snapshots.last().expect("a snapshot should exist");
+    let mut stream = sender
+        .snapshots()
+        .open(base.position)
+        .expect("snapshot should open");
+    let mut sink = receiver
+        .snapshots()
+        .create(base)
+        .expect("write should succeed");
+    io::copy(&mut stream, &mut sink).expect("write should succeed");
+    sink.finish().expect("write should succeed");
+    base.position
+}
+
+/// A replica can crash after it has durably stored a received snapshot, but before it has reset its
+/// log to that snapshot.
+#[test]
+fn recovery_uses_received_snapshot_ahead_of_log() {
+    let _watchdog = Watchdog::new();
+    let at = Dir::new("recover-ahead");
+    let everybody = members(3);
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    outcome(test_cluster[0].propose("early".into())).expect("proposal should succeed");
+    until("the third replica has the command", || {
+        (commands(&test_cluster[2]).len() == 1).then_some(())
+    });
+    stop(test_cluster.pop());
+    for number in 0..70 {
+        outcome(test_cluster[0].propose(format!("late {number}").into()))
+            .expect("proposal should succeed");
+    }
+    stop(test_cluster);
+    let log = inspect_cluster(dir(&at, 3))
+        .expect("inspection should succeed")
+        .last;
+    let newer = receive(&at, 1, 3);
+    assert!(log.index < newer.index);
+    let name = format!(
+        "snapshots/{:016x}-{:016x}.snapshot",
+        newer.index, newer.term
+    );
+    let received = dir(&at, 3).join(name);
+
+    // A corrupt snapshot must cause an error instead of being ignored, because the snapshot shows
+    // that the replica had received newer data than its log contains.
+    let sound = fs::read(&received).expect("file should be readable");
+    fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
+    let error = inspect_cluster(dir(&at, 3)).expect_err("inspection should fail");
+    assert!(matches!(error, RecoverError::Corrupt(_)), "{error}");
+    fs::write(&received, sound).expect("write should succeed");
+
+    let recovered = recover_cluster(dir(&at, 3), &accept()).expect("recovery should succeed");
+    assert_eq!(recovered.survivor.last, newer);
+    assert_eq!(recovered.survivor.committed, newer.index);
+    let third = journal(3, &everybody, &at);
+    leads(&third);
+    assert_eq!(voters(&third), [3]);
+    let there = commands(&third);
+    assert_eq!(there[..2], ["early", "late 0"]);
+    assert!(there.len() as u64 <= newer.index);
+    outcome(third.propose("on".into())).expect("proposal should succeed");
+    stop([third]);
+    let third = journal(3, &everybody, &at);
+    assert_eq!(commands(&third), [&there[..], &["on".to_owned()]].concat());
+}
+
+#[test]
+fn durable_state_machine_resumes_with_new_membership() {
+    let _watchdog = Watchdog::new();
+    let at = Dir::new("recover-durable");
+    let everybody = members(3);
+    let disks = [(); 3].map(|()| Disk::default());
+    let start = |id: u64| {
+        let machine = Counter::open(&disks[id as usize - 1]);
+        bootstrap(id, &everybody, &at, machine)
+    };
+    let test_cluster: Vec<_> = (1..=3).map(start).collect();
+    for total in 1..=70 {
+        assert_eq!(outcome(test_cluster[2].propose("+1".into())), Ok(total));
+    }
+    stop(test_cluster);
+    let (count, position, _) = disks[2].at();
+    assert!(count > 0 && position.index > 0);
+
+    // If the log cannot continue from the state machine's position, recovery fails without changing
+    // anything.
+    let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
+    let beyond = LogId::new(survivor.last.index + 5, survivor.last.term);
+    let error = recover_cluster(dir(&at, 3), &accept().machine_at(beyond));
+    let error = error.expect_err("recovery should fail").to_string();
+    let said = format!("the state machine is at {beyond}, which does not match");
+    assert!(error.contains(&said), "{error}");
+    assert_eq!(inspect_cluster(dir(&at, 3)).expect("again"), survivor);
+
+    let recovery = accept().machine_at(position).first_command("+1");
+    for _ in 0..2 {
+        recover_cluster(dir(&at, 3), &recovery).expect("recovery should be idempotent");
+    }
+    let third = start(3);
+    leads(&third);
+    assert_eq!(
+        outcome(third.propose("+1".into())),
+        Ok(72),
+        "no command should be applied twice"
+    );
+    stop([third]);
+    let (count, _, library) = disks[2].at();
+    assert_eq!(count, 72);
+    let base = SnapshotMeta::decode(&mut Bytes::clone(&library.0))
+        .expect("library state should start with snapshot metadata");
+    let ids: Vec<ReplicaId> = base.membership.voters().collect();
+    assert_eq!(ids, [ReplicaId(3)]);
+}
+
+fn rejection(at: &Path) -> String {
+    let looked = inspect_cluster(at).map(drop);
+    let error = recover_cluster(at, &accept()).expect_err("recovery should fail");
+    let said = error.to_string();
+    match &looked {
+        // These errors apply only to the recovery, not to the inspection.
+        Ok(()) => assert!(matches!(
+            error,
+            RecoverError::Alone { .. } | RecoverError::NotAMember { .. }
+        )),
+        Err(error) => assert_eq!(error.to_string(), said),
+    }
+    said
+}
+
+#[test]
+fn unrecoverable_directory_is_rejected_with_reason() {
+    let _watchdog = Watchdog::new();
+    let at = Dir::new("recover-refused");
+    let everybody = members(3);
+    let nothing = rejection(&dir(&at, 9));
+    assert!(nothing.contains("9 contains no replica"), "{nothing}");
+    assert!(
+        !dir(&at, 9).exists(),
+        "inspection should not create the directory"
+    );
+
+    let alone = journal(1, &everybody[..1], &at);
+    outcome(alone.propose("x".into())).expect("proposal should succeed");
+    let running = rejection(&dir(&at, 1));
+    assert!(running.contains("1 is in use by another"), "{running}");
+    stop([alone]);
+    let said = rejection(&dir(&at, 1));
+    assert!(said.contains("is already the only voter"), "{said}");
+
+    let builder = Replica::<Journal>::builder(2)
+        .members(everybody[..2].to_vec())
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let builder = builder
+        .data_dir(dir(&at, 2))
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
+    stop([builder
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start")]);
+    let said = rejection(&dir(&at, 2));
+    assert!(said.contains("is not a member"), "{said}");
+
+    let three = journal(3, &everybody, &at);
+    stop([three]);
+    let manifest = dir(&at, 3).join("manifest");
+    fs::write(&manifest, "rotten").expect("write should succeed");
+    let said = rejection(&dir(&at, 3));
+    assert!(said.contains(" is corrupt at byte "), "{said}");
+}
+
+#[test]
+fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
+    let (_watchdog, at, everybody) = (Watchdog::new(), Dir::new("recover-state-ahead"), members(3));
+    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));
+    outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
+    stop(test_cluster);
+    let last = inspect_cluster(dir(&at, 3)).expect("inspects").last;
+    let ahead = accept().machine_at(LogId::new(last.index + 1, last.term));
+    let error = recover_cluster(dir(&at, 3), &ahead).expect_err("recovery should fail");
+    assert!(
+        matches!(error, RecoverError::StateMachineMismatch { .. }),
+        "{error}"
+    );
+}

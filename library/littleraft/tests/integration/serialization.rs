@@ -1,0 +1,232 @@
+//! Values that do not survive serialization never stop a cluster.
+
+use std::net::SocketAddr;
+use std::sync::mpsc::{self, Receiver};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::{ProposeError, ReadError};
+use littleraft::request::ProposeOptions;
+use littleraft::status::Event;
+use littleraft::storage::MemoryStorage;
+use littleraft::{Builder, Context, Replica, StateMachine};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::common::{TIMEOUT, outcome, stop, timing};
+
+fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
+    let builder = Replica::builder(1).members([(1, "")]).timing(timing());
+    let builder = builder.options(|options| options.timeout = TIMEOUT);
+    builder
+        .storage(storage.clone())
+        .cluster(MemoryCluster::new().link(1))
+}
+
+/// A state machine that stores its commands and responds with their count.
+#[derive(Clone, Serialize, Deserialize)]
+struct List<C>(Vec<C>);
+
+impl<C: Clone + Serialize + DeserializeOwned + Send + 'static> StateMachine for List<C> {
+    type Command = C;
+    type Response = usize;
+
+    fn apply(&mut self, command: C, _: &Context) -> usize {
+        self.0.push(command);
+        self.0.len()
+    }
+}
+
+/// A type whose encoding cannot be decoded if `tags` is empty, because the field is then omitted
+/// and lacks `#[serde(default)]`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Post {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<String>,
+}
+
+#[test]
+fn undecodable_command_is_rejected() {
+    let replica = builder(&MemoryStorage::new())
+        .start(|| List(Vec::new()))
+        .unwrap();
+    match outcome(replica.propose(Post::default())) {
+        Err(ProposeError::InvalidCommand(cause)) => assert!(cause.contains("tags"), "{cause}"),
+        other => panic!("{other:?}"),
+    }
+    let tags = vec!["raft".into()];
+    assert_eq!(outcome(replica.propose(Post { tags })), Ok(1));
+}
+
+#[test]
+fn tagged_enum_with_an_address_survives_log_and_snapshot() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Service {
+        Up { at: SocketAddr },
+    }
+    let up = Service::Up {
+        at: "127.0.0.1:80".parse().unwrap(),
+    };
+    let storage = MemoryStorage::new();
+    let replica = builder(&storage).start(|| List(Vec::new())).unwrap();
+    outcome(replica.propose(up.clone())).unwrap();
+    outcome(replica.take_snapshot()).unwrap();
+    stop([replica]);
+    let replica = builder(&storage).start(|| List(Vec::new())).unwrap();
+    assert_eq!(outcome(replica.read(|list| list.0.clone())), Ok(vec![up]));
+}
+
+/// A way in which snapshots fail.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Defect {
+    Undecodable,
+    NestedNone,
+    ClonePanics,
+    SerializePanics,
+}
+
+/// A state machine that counts its commands. The most recent command determines which defect its
+/// snapshots have.
+#[derive(Default, Serialize, Deserialize)]
+struct Fragile<const VERIFY: bool> {
+    count: u64,
+    #[serde(serialize_with = "serialize_defect")]
+    defect: Option<Defect>,
+    post: Option<Post>,
+    nested: Option<Option<u8>>,
+}
+
+fn serialize_defect<S: Serializer>(defect: &Option<Defect>, out: S) -> Result<S::Ok, S::Error> {
+    assert_ne!(*defect, Some(Defect::SerializePanics));
+    defect.serialize(out)
+}
+
+impl<const VERIFY: bool> Clone for Fragile<VERIFY> {
+    fn clone(&self) -> Self {
+        assert_ne!(self.defect, Some(Defect::ClonePanics));
+        let post = self.post.clone();
+        Self { post, ..*self }
+    }
+}
+
+impl<const VERIFY: bool> StateMachine for Fragile<VERIFY> {
+    type Command = Option<Defect>;
+    type Response = u64;
+
+    const VERIFY_SNAPSHOTS: bool = VERIFY;
+
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+
+    fn apply(&mut self, defect: Option<Defect>, _: &Context) -> u64 {
+        self.defect = defect;
+        self.post = (defect == Some(Defect::Undecodable)).then(Post::default);
+        self.nested = (defect == Some(Defect::NestedNone)).then_some(None);
+        self.count += 1;
+        self.count
+    }
+}
+
+/// Each defect, with a substring of the error that it causes.
+const DEFECTS: [(Defect, &str); 4] = [
+    (Defect::Undecodable, "missing field `tags`"),
+    (Defect::NestedNone, "Some(None)"),
+    (Defect::ClonePanics, "panicked"),
+    (Defect::SerializePanics, "panicked"),
+];
+
+#[test]
+fn failed_snapshot_keeps_the_log() {
+    for (defect, expected) in DEFECTS {
+        let storage = MemoryStorage::new();
+        let start = || {
+            let builder = builder(&storage).options(|options| options.retained_entries = Some(0));
+            builder.start(Fragile::<true>::default).unwrap()
+        };
+        let replica = start();
+        assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
+        match outcome(replica.take_snapshot()) {
+            Err(ReadError::Snapshot(cause)) => assert!(cause.contains(expected), "{cause}"),
+            other => panic!("{defect:?}: {other:?}"),
+        }
+        assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
+        assert_eq!(outcome(replica.stop()), Ok(()));
+
+        let replica = start();
+        assert_eq!(outcome(replica.propose(None)), Ok(3));
+        outcome(replica.take_snapshot()).unwrap();
+    }
+}
+
+/// Starts a replica that takes a snapshot after every batch, and returns its warnings.
+fn snapshotting(storage: &MemoryStorage) -> (Replica<Fragile<true>>, Receiver<String>) {
+    let (sender, warnings) = mpsc::channel();
+    let builder = builder(storage).options(|options| options.snapshot_entries = 1);
+    let builder = builder.observer(move |event| {
+        if let Event::Warning(text) = event {
+            // The receiver is gone if the test has ended.
+            let _ = sender.send(text.clone());
+        }
+    });
+    (builder.start(Fragile::default).unwrap(), warnings)
+}
+
+#[test]
+fn failed_automatic_snapshot_is_reported() {
+    for (defect, expected) in DEFECTS {
+        let storage = MemoryStorage::new();
+        let (replica, warnings) = snapshotting(&storage);
+        assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
+        while !warnings.recv_timeout(TIMEOUT).unwrap().contains(expected) {}
+        assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
+        assert_eq!(outcome(replica.stop()), Ok(()));
+        assert_eq!(outcome(snapshotting(&storage).0.propose(None)), Ok(3));
+    }
+}
+
+#[test]
+fn opting_out_skips_only_the_decoding() {
+    let replica = builder(&MemoryStorage::new())
+        .start(Fragile::<false>::default)
+        .unwrap();
+    for (defect, _) in DEFECTS {
+        outcome(replica.propose(Some(defect))).unwrap();
+        let is_taken = outcome(replica.take_snapshot()).is_ok();
+        assert_eq!(is_taken, defect == Defect::Undecodable, "{defect:?}");
+    }
+}
+
+#[test]
+fn unserializable_response_fails_only_the_retry() {
+    /// A state machine whose responses fail either to encode or to decode.
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Counter(u64);
+
+    impl StateMachine for Counter {
+        type Command = bool;
+        type Response = Option<Option<Post>>;
+
+        fn apply(&mut self, is_encodable: bool, _: &Context) -> Self::Response {
+            self.0 += 1;
+            Some(is_encodable.then(Post::default))
+        }
+    }
+
+    let replica = builder(&MemoryStorage::new())
+        .start(Counter::default)
+        .unwrap();
+    let mut session = outcome(replica.register_session()).unwrap();
+    for is_encodable in [false, true] {
+        let options = ProposeOptions::new().request_id(session.next_request_id());
+        let first = outcome(replica.propose_with(is_encodable, options)).unwrap();
+        assert_eq!(first.response, Some(is_encodable.then(Post::default)));
+        outcome(replica.take_snapshot()).unwrap();
+        let retry = outcome(replica.propose_with(is_encodable, options));
+        assert!(
+            matches!(retry, Err(ProposeError::ResponseDiscarded { .. })),
+            "{retry:?}"
+        );
+    }
+    assert_eq!(outcome(replica.read(|counter| counter.0)), Ok(2));
+}

@@ -1,0 +1,129 @@
+//! Tests for sessions, which ensure that a retried command is applied exactly once.
+
+use std::io::{self, Read};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::ProposeError;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::request::{ProposeOptions, RequestId, Session};
+use littleraft::storage::MemoryStorage;
+use littleraft::{Context, Replica};
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop};
+
+fn under(request_id: RequestId) -> ProposeOptions {
+    ProposeOptions::new().request_id(request_id)
+}
+
+fn session(replica: &Replica<Journal>) -> Session {
+    outcome(replica.register_session()).expect("session should be registered")
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+#[test]
+fn p56_retry_on_any_replica_returns_original_response() {
+    let mut cluster = TestCluster::new(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut session = session(cluster.at(follower));
+    let (first, second) = (session.next_request_id(), session.next_request_id());
+    for id in [follower, leader, follower] {
+        let answered = response(cluster.at(id).propose_with("first".into(), under(first)));
+        assert_eq!(answered, Ok(1));
+    }
+    assert_eq!(
+        response(
+            cluster
+                .at(leader)
+                .propose_with("second".into(), under(second))
+        ),
+        Ok(2)
+    );
+    cluster.kill(leader);
+    let answered = response(
+        cluster
+            .at(follower)
+            .propose_with("first".into(), under(first)),
+    );
+    assert_eq!(
+        answered,
+        Ok(1),
+        "the next leader should return the same response"
+    );
+    assert_eq!(commands(cluster.at(follower)), ["first", "second"]);
+}
+
+#[test]
+fn p56_durable_state_machine_persists_sessions() {
+    let _watchdog = Watchdog::new();
+    let (hub, storage, disk) = (MemoryCluster::new(), MemoryStorage::new(), Disk::default());
+    let start = || {
+        Replica::<Counter>::builder(1)
+            .members([(1, "")])
+            .storage(storage.clone())
+            .cluster(hub.link(1))
+            .start_any(crate::common::prepared(Counter::open(&disk)))
+            .expect("replica should start")
+    };
+    let replica = start();
+    let mut session = outcome(replica.register_session()).expect("session should be registered");
+    let request_id = session.next_request_id();
+    assert_eq!(
+        response(replica.propose_with("+1".into(), under(request_id))),
+        Ok(1)
+    );
+    stop([replica]);
+    let replica = start();
+    assert_eq!(
+        response(replica.propose_with("+1".into(), under(request_id))),
+        Ok(1)
+    );
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(2));
+}
+
+/// A state machine that does not store its responses.
+#[derive(Default)]
+struct Mute;
+
+impl RawStateMachine for Mute {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = ();
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<()> {
+        Ok(())
+    }
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+    fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn sessions_require_a_response_encoding() {
+    let _watchdog = Watchdog::new();
+    let replica = Replica::<Mute>::builder(1)
+        .members([(1, "")])
+        .storage(MemoryStorage::new())
+        .cluster(MemoryCluster::new().link(1))
+        .start(|| Mute)
+        .expect("replica should start");
+    let rejected = outcome(replica.register_session());
+    assert_eq!(rejected, Err(ProposeError::NoSessions));
+    let request_id = RequestId {
+        session: 1,
+        number: 1,
+        settled: 1,
+    };
+    let rejected = response(replica.propose_with("x".into(), under(request_id)));
+    assert_eq!(rejected, Err(ProposeError::NoSessions));
+    outcome(replica.propose("x".into())).expect("proposal should succeed");
+}

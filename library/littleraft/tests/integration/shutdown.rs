@@ -1,0 +1,102 @@
+//! Shutdown edge cases, such as stopping a replica that is already stopping or has not started.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::channel;
+use std::thread;
+
+use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, until};
+use littleraft::cluster::{Inbox, MemoryCluster, Message};
+use littleraft::storage::MemoryStorage;
+use littleraft::{Cluster, Replica};
+
+/// A stopping replica still serves pending reads, and a read closure may call `stop` again.
+#[test]
+fn read_can_stop_replica_that_is_already_stopping() {
+    let cluster = TestCluster::new(1);
+    cluster.leader();
+    let (begin, started) = channel();
+    let (let_go, may_go) = channel();
+    let reader = cluster.at(1).clone();
+    let first = thread::spawn(move || {
+        outcome(reader.read_stale(move |_| {
+            begin.send(()).expect("channel should be open");
+            may_go.recv().expect("channel should be open");
+        }))
+    });
+    started.recv().expect("channel should be open");
+    let replica = cluster.at(1).clone();
+    let second = cluster.at(1).read_stale(move |_| drop(replica.stop()));
+    let replica = cluster.at(1).clone();
+    let stopping = replica.stop();
+    until("the replica stops", || cluster.at(1).status().stopped);
+    let_go.send(()).expect("channel should be open");
+    assert_eq!(outcome(stopping), Ok(()));
+    assert!(first.join().expect("thread should not panic").is_ok());
+    assert!(outcome(second).is_ok());
+}
+
+/// Blocking in `drop` would stall a single-threaded async runtime.
+#[test]
+fn dropping_last_handle_does_not_block() {
+    let mut cluster = TestCluster::new(1);
+    cluster.kill(1);
+    let machine = Journal::default();
+    let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
+    hangs.store(true, Ordering::SeqCst);
+    cluster.start_with(1, machine, |builder| builder);
+    drop(cluster.at(1).propose("stuck".into()));
+    until("the state machine is blocked", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+    let stopping = cluster.at(1).stop();
+    drop(cluster.replicas[0].take());
+    assert!(!stopping.is_ready(), "the command should still be running");
+
+    hangs.store(false, Ordering::SeqCst);
+    assert_eq!(outcome(stopping), Ok(()));
+    cluster.start(1);
+    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(2));
+}
+
+struct Unstartable;
+
+impl Cluster for Unstartable {
+    fn start(&mut self, _: Inbox) -> io::Result<()> {
+        panic!("injected panic")
+    }
+    fn send(&self, _: &str, _: Box<Message>) {}
+    fn max_message_bytes(&self) -> usize {
+        1 << 20
+    }
+}
+
+#[test]
+fn panic_in_transport_start_reaches_caller() {
+    let _watchdog = Watchdog::new();
+    let builder = Replica::<Journal>::builder(1)
+        .members([(1, "")])
+        .storage(MemoryStorage::new())
+        .cluster(Unstartable);
+    let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default)));
+    let panic = started.expect_err("panic should propagate");
+    assert_eq!(panic.downcast_ref(), Some(&"injected panic"));
+}
+
+#[test]
+fn failed_second_start_leaves_the_running_replica_connected() {
+    let (hub, dir) = (MemoryCluster::new(), Dir::new("second-start"));
+    let start = |id: u64| {
+        Replica::builder(id)
+            .members([(1, "a"), (2, "b")])
+            .data_dir(dir.0.join(id.to_string()))
+            .cluster(hub.link(id))
+            .start(Journal::default)
+            .and_then(crate::common::await_start)
+    };
+    let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
+    start(1).expect_err("directory should be locked");
+    until("a commit", || outcome(replicas[0].propose("x".into())).ok());
+    stop(replicas);
+}

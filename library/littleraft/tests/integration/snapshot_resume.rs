@@ -1,0 +1,73 @@
+//! Interrupted snapshot transfers over TCP resume without resending the received part.
+
+use crate::common::durable::{Counter, Disk};
+use crate::common::straggler::{
+    STATE_BYTES, STRAGGLER, TestCluster, assert_caught_up, filled, leader,
+};
+use crate::common::{Journal, outcome, stop, until};
+use littleraft::cluster::ReplicaId;
+use littleraft::status::State;
+
+#[test]
+fn snapshot_transfer_resumes_after_receiver_restart() {
+    let cluster = TestCluster::new("resume-restart");
+    let pair = filled(&cluster);
+    let straggler = cluster.start(STRAGGLER, Journal::default());
+    let before_cut = cluster.cut_in_the_middle(&pair);
+    stop([straggler]);
+    let straggler = cluster.start(STRAGGLER, Journal::default());
+    cluster.proxy.mend();
+    assert_caught_up(&straggler, &pair[0]);
+    cluster.assert_little_was_resent(before_cut);
+}
+
+#[test]
+fn snapshot_transfer_resumes_under_new_leader() {
+    let cluster = TestCluster::new("resume-leader");
+    let pair = filled(&cluster);
+    let straggler = cluster.start(STRAGGLER, Journal::default());
+    let before_cut = cluster.cut_in_the_middle(&pair);
+    let before = leader(&pair.each_ref());
+    let next = ReplicaId(2 - before as u64);
+    until("the other replica is the leader", || {
+        let _it_may_lead_no_more = outcome(pair[before].transfer_leadership(Some(next)));
+        (pair[1 - before].status().state == State::Leader).then_some(())
+    });
+    cluster.proxy.mend();
+    assert_caught_up(&straggler, &pair[0]);
+    cluster.assert_little_was_resent(before_cut);
+}
+
+#[test]
+fn streamed_snapshot_transfer_resumes() {
+    let cluster = TestCluster::new("resume-view");
+    let disks = [(); 3].map(|()| Disk::default());
+    let start = |id: u64| {
+        let machine = Counter {
+            padding: STATE_BYTES as usize,
+            ..Counter::open(&disks[id as usize - 1])
+        };
+        cluster.start(id, machine)
+    };
+    let pair = [start(1), start(2)];
+    // The replica checks a durable state machine's position every 1,000 entries, to determine how
+    // far the log can be compacted.
+    let mut total = 0;
+    for _ in 0..2_500 {
+        total += 1;
+        assert_eq!(outcome(pair[0].propose("+1".into())), Ok(total));
+    }
+    let straggler = start(STRAGGLER);
+    let before_cut = cluster.cut_in_the_middle(&pair);
+    stop([straggler]);
+    let straggler = start(STRAGGLER);
+    cluster.proxy.mend();
+    let seen = outcome(straggler.read(|counter| (counter.count, counter.applied_here)));
+    let (count, applied) = seen.expect("read should succeed");
+    assert_eq!(count, total);
+    assert!(
+        applied < total,
+        "the replica should have caught up from a snapshot"
+    );
+    cluster.assert_little_was_resent(before_cut);
+}

@@ -1,0 +1,113 @@
+//! Tests for snapshot triggers, and for the interaction between snapshots and commands.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
+use littleraft::storage::{MemoryStorage, Storage};
+use littleraft::{Builder, Context, Replica};
+
+use crate::common::{Watchdog, outcome, stop, until};
+
+/// A state machine that counts commands. Its snapshots are written only when the test allows it.
+#[derive(Clone, Default)]
+struct Counter {
+    count: u64,
+    snapshots: Arc<AtomicU64>,
+    is_writing: Arc<AtomicBool>,
+    may_write: Arc<AtomicBool>,
+}
+
+impl RawStateMachine for Counter {
+    type Kind = InMemory;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Self;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        self.count += 1;
+        Ok(self.count)
+    }
+    fn snapshot(&self) -> io::Result<Self> {
+        self.snapshots.fetch_add(1, Ordering::SeqCst);
+        Ok(self.clone())
+    }
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        snapshot.read_exact(&mut bytes)?;
+        self.count = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+}
+
+impl Snapshot for Counter {
+    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        self.is_writing.store(true, Ordering::SeqCst);
+        until("writing is allowed", || {
+            self.may_write.load(Ordering::SeqCst).then_some(())
+        });
+        out.write_all(&self.count.to_le_bytes())
+    }
+}
+
+fn alone(storage: &MemoryStorage) -> Builder<Counter> {
+    Replica::<Counter>::builder(1)
+        .members([(1, "")])
+        .storage(storage.clone())
+        .cluster(MemoryCluster::new().link(1))
+}
+
+#[test]
+fn commands_are_applied_while_snapshot_is_written() {
+    let _watchdog = Watchdog::new();
+    let (machine, storage) = (Counter::default(), MemoryStorage::new());
+    let builder = alone(&storage).options(|options| options.snapshot_entries = 10);
+    let replica = builder
+        .start(crate::common::prepared(machine.clone()))
+        .expect("replica should start");
+    let propose = |count| assert_eq!(outcome(replica.propose("+1".into())), Ok(count));
+    (1..=10).for_each(propose);
+    until("a snapshot is being written", || {
+        machine.is_writing.load(Ordering::SeqCst).then_some(())
+    });
+    (11..=100).for_each(propose);
+    assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(100));
+    assert_eq!(
+        machine.snapshots.load(Ordering::SeqCst),
+        1,
+        "only one snapshot should be in progress"
+    );
+
+    machine.may_write.store(true, Ordering::SeqCst);
+    let log = storage.reader();
+    until("two snapshots are saved and the log is compacted", || {
+        log.entries(1, 1, 1).is_err().then_some(())
+    });
+    stop([replica]);
+    let replica = alone(&storage).start(Counter::default);
+    let replica = replica.expect("replica should start");
+    assert_eq!(outcome(replica.propose("+1".into())), Ok(101));
+}
+
+#[test]
+fn snapshot_is_triggered_by_log_size() {
+    let _watchdog = Watchdog::new();
+    let machine = Counter::default();
+    machine.may_write.store(true, Ordering::SeqCst);
+    let builder =
+        alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
+    let replica = builder
+        .start(crate::common::prepared(machine.clone()))
+        .expect("replica should start");
+    for count in 1..=10 {
+        assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
+        // If the command triggers a snapshot, the snapshot is taken before this read is served.
+        assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(count));
+        let taken = machine.snapshots.load(Ordering::SeqCst);
+        assert_eq!(taken, count / 10, "after {count} commands of 10,000 bytes");
+    }
+}

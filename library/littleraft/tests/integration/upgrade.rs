@@ -1,0 +1,124 @@
+//! Rolling upgrades of the state machine.
+
+use std::io;
+use std::time::Duration;
+
+use littleraft::cluster::MemoryCluster;
+use littleraft::error::ProposeError;
+use littleraft::status::State;
+use littleraft::storage::MemoryStorage;
+use littleraft::{Context, Replica, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::common::{TIMEOUT, Watchdog, outcome, stop, timing, until};
+
+/// A state machine that stores numbers.
+#[derive(Default, Serialize, Deserialize)]
+struct Old(Vec<String>);
+
+impl StateMachine for Old {
+    type Command = u8;
+    type Response = ();
+
+    fn apply(&mut self, number: u8, _: &Context) {
+        self.0.push(number.to_string());
+    }
+}
+
+/// The next release of [`Old`], which also accepts text, and responds with the command's index.
+#[derive(Default, Serialize, Deserialize)]
+struct New(Vec<String>);
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum NumberOrText {
+    Number(u8),
+    Text(String),
+}
+
+impl StateMachine for New {
+    type Command = NumberOrText;
+    type Response = u64;
+
+    fn apply(&mut self, command: NumberOrText, context: &Context) -> u64 {
+        self.0.push(match command {
+            NumberOrText::Number(number) => number.to_string(),
+            NumberOrText::Text(text) => text,
+        });
+        context.index
+    }
+}
+
+struct Cluster {
+    hub: MemoryCluster,
+    storages: Vec<MemoryStorage>,
+    _watchdog: Watchdog,
+}
+
+impl Cluster {
+    fn new(size: u64) -> Self {
+        Self {
+            hub: MemoryCluster::new(),
+            storages: (0..size).map(|_| MemoryStorage::new()).collect(),
+            _watchdog: Watchdog::new(),
+        }
+    }
+
+    fn start<M: StateMachine + Default>(&self, id: u64) -> Replica<M> {
+        Replica::builder(id)
+            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
+            .timing(timing())
+            .options(|options| options.timeout = TIMEOUT)
+            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::from_millis(50))
+            .storage(self.storages[id as usize - 1].clone())
+            .cluster(self.hub.link(id))
+            .start(M::default)
+            .unwrap()
+    }
+}
+
+#[test]
+fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
+    let cluster = Cluster::new(3);
+    let old = cluster.start::<Old>(1);
+    let [two, three] = [2, 3].map(|id| cluster.start::<New>(id));
+    until("the old replica leads", || {
+        for replica in [&two, &three] {
+            // Only the leader accepts the request.
+            let _ = outcome(replica.transfer_leadership(Some(old.id())));
+        }
+        (old.status().state == State::Leader).then_some(())
+    });
+    let index = outcome(two.propose(NumberOrText::Text("new".into()))).unwrap();
+
+    let paused =
+        old.status_when(|status| status.apply_error.is_some() && status.state == State::Follower);
+    let error = outcome(paused).unwrap().apply_error.unwrap();
+    assert_eq!(
+        (error.index, error.kind),
+        (index, io::ErrorKind::Unsupported)
+    );
+    let fact = format!("cannot decode the command in entry {index}:");
+    assert!(error.message.contains(&fact), "{error}");
+    assert!(error.message.contains("upgrade this replica"), "{error}");
+
+    // Replica 2 now needs the paused replica's vote and acknowledgments.
+    stop([two, three]);
+    let two = cluster.start::<New>(2);
+    until("a command is committed", || {
+        match outcome(two.propose(NumberOrText::Number(1))) {
+            // If the paused replica is elected, it rejects proposals until it has transferred
+            // leadership.
+            Err(ProposeError::ApplyPaused) => None,
+            result => Some(result),
+        }
+    })
+    .unwrap();
+    assert!(old.status().applied < error.index);
+
+    assert_eq!(outcome(old.stop()), Ok(()));
+    let upgraded = cluster.start::<New>(1);
+    outcome(upgraded.propose(NumberOrText::Number(2))).unwrap();
+    let commands = outcome(upgraded.read(|state| state.0.clone())).unwrap();
+    assert_eq!(commands, ["new", "1", "2"]);
+}

@@ -1,0 +1,462 @@
+//! Witnesses: a cluster of two full replicas and a witness on real disks and sockets, and the
+//! operations that a witness rejects.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use littleraft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
+use littleraft::error::{
+    ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
+};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
+use littleraft::storage::{
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use littleraft::{Builder, Replica};
+use littleraft_core::{HardState, LogId, Member, Membership, SnapshotMeta};
+use littleraft_node::WalStorage;
+use littleraft_tools::RecoverError;
+use littleraft_tools::recover::{Recovery, recover_cluster};
+
+use crate::common::{
+    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
+};
+
+const WITNESS: u64 = 3;
+
+fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
+    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = builder
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
+        .timing(timing());
+    builder.data_dir(dir.join(id.to_string()))
+}
+
+fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+    let builder = described(id, members, dir);
+    builder
+        .start(Journal::default)
+        .and_then(await_start)
+        .expect("replica should start")
+}
+
+fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
+    let builder = described(WITNESS, members, dir);
+    builder
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start")
+}
+
+fn commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+fn propose(replica: &Replica<Journal>, count: usize) {
+    for number in 0..count {
+        outcome(replica.propose(format!("command {number}").into()))
+            .expect("a majority should be up");
+    }
+}
+
+fn leads(replica: &Replica<Journal>) {
+    until("the replica is the leader", || {
+        (replica.status().state == State::Leader).then_some(())
+    });
+}
+
+fn follows(witness: &Replica<Witness>, leader: u64) {
+    until("the witness follows the leader", || {
+        (witness.status().leader == Some(ReplicaId(leader))).then_some(())
+    });
+}
+
+/// A storage whose log the test can read while the replica is running.
+struct ReadableStorage {
+    log: WalStorage,
+    reader: Arc<OnceLock<Arc<dyn LogReader>>>,
+}
+
+impl Storage for ReadableStorage {
+    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+        let opened = self.log.open(bootstrap)?;
+        let _ = self.reader.set(self.log.reader());
+        Ok(opened)
+    }
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        self.log.append(writes)
+    }
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.log.reader()
+    }
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.log.snapshots()
+    }
+}
+
+struct Watched {
+    replica: Replica<Witness>,
+    reader: Arc<dyn LogReader>,
+}
+
+impl Watched {
+    fn start(members: &[(u64, String)], dir: &Path) -> Self {
+        let reader = Arc::new(OnceLock::new());
+        let log = WalStorage::new(dir.join(WITNESS.to_string()));
+        let seen = reader.clone();
+        let builder =
+            described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
+        let replica = builder
+            .start_witness()
+            .and_then(await_start)
+            .expect("witness should start");
+        let reader = reader.get().expect("storage should be open").clone();
+        Self { replica, reader }
+    }
+
+    fn has(&self, index: u64) -> bool {
+        self.reader.entries(index, index, 0).is_ok()
+    }
+
+    fn drops(&self, index: u64) {
+        until("the witness discards the entry", || {
+            (!self.has(index)).then_some(())
+        });
+    }
+}
+
+#[test]
+fn cluster_with_witness_survives_loss_of_full_replica() {
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("witness");
+    let members = members(3);
+    let (first, second) = (full(1, &members, &dir.0), full(2, &members, &dir.0));
+    let witness = Watched::start(&members, &dir.0);
+    assert!(witness.replica.status().is_witness() && !first.status().is_witness());
+    propose(&first, 50);
+    let settled = first.status().committed;
+    witness.drops(settled);
+
+    stop([first]);
+    leads(&second);
+    follows(&witness.replica, 2);
+    let begin = second.status().last_index;
+    propose(&second, 50);
+    // The witness keeps all entries that only one full replica has, even across a restart.
+    let kept = |witness: &Watched| (begin + 1..=begin + 50).all(|index| witness.has(index));
+    assert!(kept(&witness));
+    outcome(witness.replica.stop()).expect("witness should stop cleanly");
+    let witness = Watched::start(&members, &dir.0);
+    follows(&witness.replica, 2);
+    assert!(kept(&witness));
+
+    let first = full(1, &members, &dir.0);
+    witness.drops(begin + 50);
+    assert_eq!(commands(&first).len(), 100);
+    assert_eq!(commands(&first), commands(&second));
+}
+
+/// Two full replicas and a witness, in memory.
+struct Three {
+    hub: MemoryCluster,
+    full: Vec<Option<Replica<Journal>>>,
+    witness: Replica<Witness>,
+    _watchdog: Watchdog,
+}
+
+impl Three {
+    fn new() -> Self {
+        let hub = MemoryCluster::new();
+        let full = [1, 2].map(|id| {
+            in_memory(&hub, id)
+                .start(Journal::default)
+                .and_then(await_start)
+        });
+        let witness = in_memory(&hub, WITNESS)
+            .start_witness()
+            .and_then(await_start);
+        Self {
+            full: full
+                .map(|started| Some(started.expect("replica should start")))
+                .into(),
+            witness: witness.expect("witness should start"),
+            hub,
+            _watchdog: Watchdog::new(),
+        }
+    }
+
+    fn at(&self, id: u64) -> &Replica<Journal> {
+        self.full[id as usize - 1]
+            .as_ref()
+            .expect("replica should be running")
+    }
+
+    fn leader(&self) -> u64 {
+        until("a leader", || {
+            let leader = self.witness.status().leader?.0;
+            (self.at(leader).status().state == State::Leader).then_some(leader)
+        })
+    }
+}
+
+fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
+    let builder = Replica::builder(id).members((1..=3).map(|id| (id, id.to_string())));
+    let builder = builder
+        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
+        .timing(timing());
+    builder.storage(MemoryStorage::new()).cluster(hub.link(id))
+}
+
+/// Some committed entries are stored only on the witness and the failed leader. The surviving full
+/// replica must receive them from the witness.
+#[test]
+fn witness_supplies_entries_that_only_it_has() {
+    let mut three = Three::new();
+    let leader = three.leader();
+    let other = 3 - leader;
+    propose(three.at(leader), 1);
+    three.hub.isolate(other);
+    propose(three.at(leader), 5);
+    stop(three.full[leader as usize - 1].take());
+    three.hub.heal();
+    leads(three.at(other));
+    let there = commands(three.at(other));
+    assert_eq!(there.len(), 6, "{there:?}");
+}
+
+fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
+    let joiner = Replica::builder(id)
+        .members((1..=4).map(|id| (id, id.to_string())))
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let joiner = joiner
+        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster.at(1).status().cluster_id))
+        .timing(timing());
+    let joiner = joiner.storage(MemoryStorage::new());
+    joiner.cluster(cluster.hub.link(id))
+}
+
+#[test]
+fn witness_joins_and_leaves() {
+    let cluster = TestCluster::new(2);
+    let witness = joiner(WITNESS, &cluster)
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start");
+    let joins = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
+    let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
+    assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
+    let leader = cluster.leader();
+    cluster.hub.isolate(3 - leader);
+    outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
+    cluster.hub.heal();
+    let away = MemberChange::new().remove(WITNESS);
+    outcome(cluster.at(leader).change_members(away)).expect("removal should succeed");
+    until("the witness stops", || witness.status().stopped);
+}
+
+#[test]
+fn witness_cannot_become_leader_or_only_voter() {
+    let three = Three::new();
+    let (leader, witness) = (three.leader(), &three.witness);
+    propose(three.at(leader), 1);
+    let id = ReplicaId(WITNESS);
+    let to = |id: u64| outcome(three.at(leader).transfer_leadership(Some(ReplicaId(id))));
+    assert_eq!(to(WITNESS), Err(TransferError::Witness { id }));
+    assert_eq!(to(9), Err(TransferError::NotAVoter { id: ReplicaId(9) }));
+    let soon = MemberChange::new;
+    for (change, error, text) in [
+        (
+            soon().set_priority(WITNESS, 1),
+            ChangeError::Witness(id),
+            "replica 3 is a witness and cannot become leader",
+        ),
+        (
+            soon().remove(1).demote(2),
+            ChangeError::NoVoters,
+            "keep a voter that is not a witness",
+        ),
+    ] {
+        let rejected =
+            outcome(witness.change_members(change)).expect_err("change should be rejected");
+        assert!(rejected.to_string().contains(text), "{rejected}");
+        assert_eq!(rejected, MembersError::Rejected(error));
+    }
+}
+
+#[test]
+fn inconsistent_witness_settings_are_rejected() {
+    let three =
+        |id| Replica::<Journal>::builder(id).members((1..=3).map(|id| (id, id.to_string())));
+    let in_memory = |builder: Builder<Journal>| {
+        let hub = MemoryCluster::new();
+        builder.storage(MemoryStorage::new()).cluster(hub.link(1))
+    };
+    let start = |builder| {
+        in_memory(builder)
+            .start(Journal::default)
+            .and_then(await_start)
+            .expect_err("start should fail")
+    };
+    for (error, text) in [
+        (
+            start(three(3).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])),
+            "start it with `start_witness`",
+        ),
+        (
+            start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = vec![9.into()])),
+            "replica 9 is not among the members",
+        ),
+        (
+            start(
+                three(1)
+                    .bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into()),
+            ),
+            "all members are witnesses",
+        ),
+        (
+            Replica::builder(1)
+                .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
+                .start_witness()
+                .and_then(await_start)
+                .expect_err("start should fail"),
+            "replica 1 is not a witness",
+        ),
+    ] {
+        assert!(error.to_string().contains(text), "{error}");
+    }
+    let one = [
+        littleraft::cluster::Member::voter(1, "a"),
+        littleraft::cluster::Member::voter(2, "b"),
+    ];
+    let other = [one[0].clone(), littleraft::cluster::Member::witness(2, "b")];
+    assert_ne!(
+        littleraft_engine::identity::cluster_id("", &one),
+        littleraft_engine::identity::cluster_id("", &other)
+    );
+}
+
+/// The stored membership, rather than the settings, determines whether a member is a witness.
+#[test]
+fn member_cannot_switch_between_witness_and_full_replica() {
+    let dir = Dir::new("stays-a-witness");
+    let members = members(3);
+    stop([full(1, &members, &dir.0)]);
+    outcome(witness(&members, &dir.0).stop()).expect("witness should stop cleanly");
+    let at = |id: u64| {
+        Replica::builder(id)
+            .members(members.to_vec())
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
+            .data_dir(dir.0.join(id.to_string()))
+    };
+    let error = at(3)
+        .start(Journal::default)
+        .and_then(await_start)
+        .map(drop)
+        .expect_err("a witness should not start as a full replica");
+    assert!(
+        matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
+        "{error}"
+    );
+    let builder = Replica::builder(1)
+        .members(members.to_vec())
+        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let error = builder
+        .data_dir(dir.0.join("1"))
+        .start_witness()
+        .and_then(await_start)
+        .map(drop);
+    let error = error.expect_err("a full replica should not start as a witness");
+    assert!(
+        matches!(error, StartError::NotAWitness { id: ReplicaId(1) }),
+        "{error}"
+    );
+    let error = recover_cluster(dir.0.join("3"), &Recovery::accept_data_loss());
+    let error = error.expect_err("a witness should not be recoverable");
+    assert!(matches!(error, RecoverError::Witness { .. }), "{error}");
+}
+
+#[test]
+fn replica_added_with_wrong_kind_stops() {
+    let cluster = TestCluster::new(2);
+    let full = joiner(3, &cluster)
+        .start(Journal::default)
+        .and_then(await_start);
+    let full = full.expect("replica should start");
+    let witness = joiner(4, &cluster)
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start");
+    let changes = MemberChange::new()
+        .add_witness(3, "3")
+        .add(4, "4")
+        .no_wait_for_promotion();
+    outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
+    let ends = [
+        until("the full replica stops", || full.status().stopped),
+        until("the witness stops", || witness.status().stopped),
+    ];
+    for reason in ends {
+        assert_eq!(reason, StopReason::RoleMismatch);
+        assert!(reason.is_failure(), "{reason}");
+    }
+}
+
+/// The witness reuses the id of a full replica that was removed. The witness was stopped before it
+/// had caught up, so its log does not include the removal and still lists the id as a full replica.
+#[test]
+fn witness_starts_with_membership_of_former_replica() {
+    let dir = Dir::new("former-replica");
+    let builder = || {
+        let builder = Replica::builder(WITNESS)
+            .members((1..=3).map(|id| (id, id.to_string())))
+            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+        let builder = builder
+            .bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))
+            .data_dir(&dir.0);
+        builder.cluster(MemoryCluster::new().link(WITNESS))
+    };
+    let witness = builder()
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should start");
+    outcome(witness.stop()).expect("witness should stop cleanly");
+
+    let mut log = WalStorage::new(&dir.0);
+    let identity = log
+        .identity()
+        .expect("identity should be readable")
+        .expect("identity should exist");
+    let former = Member {
+        directory_id: Some(identity.directory_id ^ 1),
+        ..Member::voter(WITNESS, "")
+    };
+    let base = SnapshotMeta {
+        position: LogId::new(5, 1),
+        membership: Membership::initial([Member::voter(1, ""), former]),
+        ..SnapshotMeta::default()
+    };
+    let write = Write {
+        number: 1,
+        hard_state: HardState {
+            term: 1,
+            ..HardState::default()
+        },
+        base: Some(Box::new(base)),
+        entries: [].into(),
+    };
+    let bootstrap = Identity {
+        cluster: identity.cluster,
+        replica: identity.replica,
+        initial_members: identity.initial_members,
+        directory_id: identity.directory_id,
+        incarnation: 0,
+    };
+    log.open(&bootstrap).expect("storage should open");
+    log.append(&[write]).expect("append should succeed");
+    drop(log);
+    builder()
+        .start_witness()
+        .and_then(await_start)
+        .expect("witness should restart");
+}
