@@ -20,25 +20,24 @@ jobs:
       - uses: actions/checkout@v4
       - name: Check that the tag matches the version
         run: |
-          for crate in server/server apps/{sql,jobs,logs}; do
+          for crate in apps/{server,sql,jobs,logs}; do
             test "v$(cd "$crate" && cargo pkgid | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
           done
       - run: sudo apt-get update && sudo apt-get install -y musl-tools ca-certificates
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}
-      - run: cargo build --profile dist --locked --target ${{ matrix.target }}
         working-directory: apps
       - name: Build the packages
         env:
-          DIST: target/${{ matrix.target }}/dist
+          DIST: apps/target/${{ matrix.target }}/dist
         run: |
-          for binary in "$DIST/little-raft" apps/"$DIST"/{sql,jobs,logs}; do
-            server/packaging/build "$binary" packages
+          for binary in "$DIST"/{little-raft,sql,jobs,logs}; do
+            apps/packaging/build "$binary" packages
           done
       - name: Test the packages
         run: |
-          for package in packages/*.deb; do sudo testing/system/packages/service "$package"; done
-          for image in packages/*-image.tar; do sudo unshare --net testing/system/packages/image.py "$image"; done
+          for package in packages/*.deb; do sudo apps/system/packages/service "$package"; done
+          for image in packages/*-image.tar; do sudo unshare --net apps/system/packages/image.py "$image"; done
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}

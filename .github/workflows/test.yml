@@ -1,4 +1,4 @@
-# Runs all checks on Linux, the README's tests on macOS, and the library's tests on Windows.
+# Runs all checks on Linux, the tests of both workspaces on macOS, and the library's tests on Windows.
 name: test
 on:
   push:
@@ -37,7 +37,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
-      - run: cargo test --workspace --test load
+      - run: apps/run-tests
+      - run: apps/run-tests --test load
 
   windows:
     runs-on: windows-2025
@@ -46,4 +47,4 @@ jobs:
       # Tests compare their output with files in the repository, so keep the line endings.
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
-      - run: cargo test-library -p littleraft-archive -p littleraft-sim
+      - run: cargo test --workspace --exclude littleraft-benches --exclude littleraft-demo --exclude littleraft-docs

@@ -26,7 +26,7 @@ import urllib.request
 import greenstalk
 from three import PROFILE
 
-sys.path.append(str(pathlib.Path(__file__).parents[2] / "testing/system"))
+sys.path.append(str(pathlib.Path(__file__).parents[2] / "apps/system"))
 from network import Network
 
 PORT = 11620

@@ -1,5 +1,5 @@
-//! Shared helpers for the benchmarks: summary statistics, text and JSON reports, a three-process
-//! cluster, and a server that accepts etcd's flags.
+//! Shared helpers for the benchmarks: summary statistics, text and JSON reports, and a
+//! three-process cluster.
 
 mod child;
 mod figures;
@@ -10,6 +10,5 @@ mod report;
 pub use child::{Counter, WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};
 pub use group::{Group, Member, MemberStatus};
-pub use littleraft_launcher::{Addresses, Product, Server};
 pub use options::Options;
 pub use report::{Bound, Report};

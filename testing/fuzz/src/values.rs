@@ -34,6 +34,7 @@ pub fn optional<T>(
     u.arbitrary::<bool>()?.then(|| make(u)).transpose()
 }
 
+/// Generates a short list.
 pub fn list<T>(
     u: &mut Unstructured<'_>,
     make: impl Fn(&mut Unstructured<'_>) -> Result<T>,
@@ -54,6 +55,7 @@ pub fn position(u: &mut Unstructured<'_>) -> Result<LogId> {
     Ok(LogId::new(number(u)?, number(u)?))
 }
 
+/// Generates a short byte string.
 pub fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
     let count = u.int_in_range(0..=PAYLOAD_BYTES_MAX)?;
     let count = count.min(u.len());

@@ -213,6 +213,6 @@ pub fn unsupported_hint(error: &rustls::Error) -> Option<&'static str> {
     is_unsupported.then_some(
         "; X.509 version 1, P-521 keys and ECDSA with SHA-512 are not supported; reissue such \
          certificates with `openssl x509 -req -sha256 -extfile FILE` and RSA or P-256 keys (see \
-         docs/how-to/migrate-from-etcd.md)",
+         apps/docs/migrate-from-etcd.md)",
     )
 }

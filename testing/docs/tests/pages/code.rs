@@ -57,7 +57,7 @@ fn code_samples_come_from_examples_or_doctests() {
     let mut unmatched = Vec::new();
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go")] {
         let mut examples = sources(
-            &["library/examples", "testing/system/clients/recipes"],
+            &["library/examples", "apps/system/clients/recipes"],
             extension,
         );
         if language == "rust" {

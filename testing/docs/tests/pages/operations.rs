@@ -9,11 +9,11 @@ const ERROR_REFERENCE: &str = "docs/reference/errors.md";
 
 /// The error types that can terminate the server, by source file.
 const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
-    ("server/server/src/config/error.rs", &["ConfigError"]),
-    ("server/server/src/serve/error.rs", &["ServeError"]),
-    ("server/server/src/api/tokens/jwt.rs", &["JwtError"]),
-    ("server/server/src/data_dir.rs", &["DirError"]),
-    ("server/server/src/store/error.rs", &["StoreError"]),
+    ("apps/server/src/config/error.rs", &["ConfigError"]),
+    ("apps/server/src/serve/error.rs", &["ServeError"]),
+    ("apps/server/src/api/tokens/jwt.rs", &["JwtError"]),
+    ("apps/server/src/data_dir.rs", &["DirError"]),
+    ("apps/server/src/store/error.rs", &["StoreError"]),
     (
         "library/engine/src/error/mod.rs",
         &["StorageError", "StopReason"],
@@ -111,9 +111,9 @@ fn to_format_string(message: &str) -> String {
 /// Returns the concatenated sources of the server and its dependencies in this workspace.
 fn server_sources() -> String {
     let crates = [
-        "server/server",
-        "server/cli",
-        "server/common",
+        "apps/server",
+        "apps/server/cli",
+        "apps/server/common",
         "library/littleraft",
         "library/engine",
         "library/node",

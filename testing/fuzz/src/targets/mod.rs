@@ -3,22 +3,22 @@
 mod files;
 mod messages;
 mod replica;
-mod requests;
-mod settings;
-mod store;
 mod wire;
 
 use arbtest::arbitrary::{Result, Unstructured};
 
 /// A property to test. `run` panics if the property does not hold.
 pub struct Target {
+    /// The name on the command line.
     pub name: &'static str,
     /// The number of inputs in the fixed corpus. They take a few seconds in an unoptimized build.
     pub corpus_size: u64,
+    /// Tests one input.
     pub run: fn(&mut Unstructured<'_>) -> Result<()>,
 }
 
-pub const ALL: &[Target] = &[
+/// The targets for the library's decoders.
+pub const LIBRARY_TARGETS: &[Target] = &[
     Target {
         name: "messages",
         corpus_size: 10_000,
@@ -48,25 +48,5 @@ pub const ALL: &[Target] = &[
         name: "snapshots",
         corpus_size: 10_000,
         run: files::run_snapshots,
-    },
-    Target {
-        name: "store-snapshots",
-        corpus_size: 1_000,
-        run: store::run_snapshots,
-    },
-    Target {
-        name: "store-file",
-        corpus_size: 600,
-        run: store::run_file,
-    },
-    Target {
-        name: "requests",
-        corpus_size: 1_000,
-        run: requests::run,
-    },
-    Target {
-        name: "settings",
-        corpus_size: 600,
-        run: settings::run,
     },
 ];

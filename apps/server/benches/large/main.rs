@@ -1,0 +1,160 @@
+//! Compares our server with etcd on a large data set. Measures the time to restart, to take a
+//! backup, and for a new member to catch up.
+//!
+//! `large [--etcd path] [--before path] [--little-raft path] [--gigabytes 8] [--rounds 3]
+//! [--only restart|backup|join] [--dir path] [--json]`
+
+#[path = "../common/mod.rs"]
+mod common;
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use common::{connect, until};
+use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{MemberAddRequest, RangeRequest, SnapshotRequest};
+use littleraft_benches::{Bound, Options, Report};
+use littleraft_launcher::{Addresses, Product, Server};
+
+const VALUE_BYTES: usize = 15_000;
+const QUOTA: &str = "--quota-backend-bytes=68719476736";
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let options = Options::from_command_line();
+    let mut report = Report::new("large", &options);
+    let mut stores = Vec::new();
+    for product in common::products(&options) {
+        stores.push(Store::load(product, &options).await);
+    }
+    let rounds = options.or("--rounds", 3);
+    // The join comes last and runs once, because the cluster has no quorum afterward.
+    for (step, rounds) in [("restart", rounds), ("backup", rounds), ("join", 1)] {
+        if options
+            .find::<String>("--only")
+            .is_some_and(|only| only != step)
+        {
+            continue;
+        }
+        let mut results = Vec::from_iter(stores.iter().map(|store| (store.product.name, vec![])));
+        for _ in 0..rounds {
+            for (store, (_, times)) in stores.iter_mut().zip(&mut results) {
+                times.push(match step {
+                    "restart" => store.restart().await,
+                    "backup" => store.backup().await,
+                    _ => store.join().await,
+                });
+            }
+        }
+        let target = Some(Bound::AtMost(1.0));
+        common::compare(
+            &mut report,
+            step,
+            "s",
+            &results,
+            Duration::as_secs_f64,
+            target,
+        );
+    }
+    report.finish()
+}
+
+/// A single-member cluster that holds the data set.
+struct Store {
+    product: Product,
+    member: Addresses,
+    server: Server,
+    parent: PathBuf,
+    keys: usize,
+}
+
+impl Store {
+    async fn load(product: Product, options: &Options) -> Self {
+        let (member, parent) = (Addresses::free(), common::parent_dir(options));
+        let server = Server::start_with(&product, member, &[member], &parent, &[QUOTA]);
+        let keys = options.or("--gigabytes", 8) * 1_000_000_000 / VALUE_BYTES;
+        wait_for_keys(member, 0).await;
+        common::populate(member, keys, incompressible_value).await;
+        Self {
+            product,
+            member,
+            server,
+            parent,
+            keys,
+        }
+    }
+
+    async fn restart(&mut self) -> Duration {
+        let start = Instant::now();
+        self.server.kill();
+        self.server.restart();
+        wait_for_keys(self.member, self.keys).await;
+        start.elapsed()
+    }
+
+    async fn backup(&self) -> Duration {
+        let start = Instant::now();
+        let path = self.parent.join(format!("backup-{}", std::process::id()));
+        let mut file = File::create(&path).expect("file should be writable");
+        let mut client = MaintenanceClient::new(connect(self.member).await);
+        let chunks = client.snapshot(SnapshotRequest {}).await;
+        let mut chunks = chunks.expect("backup should start").into_inner();
+        while let Some(chunk) = chunks.message().await.expect("backup should succeed") {
+            file.write_all(&chunk.blob)
+                .expect("file should be writable");
+        }
+        file.sync_all().expect("file should be writable");
+        let time = start.elapsed();
+        fs::remove_file(path).expect("file should be removable");
+        time
+    }
+
+    async fn join(&self) -> Duration {
+        let (start, new) = (Instant::now(), Addresses::free());
+        let request = MemberAddRequest {
+            peer_ur_ls: vec![format!("http://{}", new.advertised)],
+            ..MemberAddRequest::default()
+        };
+        let mut client = ClusterClient::new(connect(self.member).await);
+        let added = client.member_add(request).await;
+        added.expect("member should be added");
+        let flags = [QUOTA, "--initial-cluster-state=existing"];
+        let members = [self.member, new];
+        let _server = Server::start_with(&self.product, new, &members, &self.parent, &flags);
+        wait_for_keys(new, self.keys).await;
+        start.elapsed()
+    }
+}
+
+/// Waits until a member serves reads and has at least `keys` keys.
+async fn wait_for_keys(member: Addresses, keys: usize) {
+    let count = RangeRequest {
+        key: "key/".into(),
+        range_end: "key0".into(),
+        count_only: true,
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    until("the keys", async || {
+        let mut client = KvClient::new(connect(member).await);
+        let response = client.range(count.clone()).await.ok()?;
+        (response.get_ref().count >= keys as i64).then_some(())
+    })
+    .await;
+}
+
+fn incompressible_value(seed: usize) -> Vec<u8> {
+    let mut state = seed as u64 + 1;
+    let mut next = || {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        state.to_le_bytes()
+    };
+    (0..VALUE_BYTES / 8).flat_map(|_| next()).collect()
+}

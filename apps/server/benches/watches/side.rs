@@ -1,0 +1,72 @@
+//! A server under test and its clients.
+
+use std::path::Path;
+
+use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_api::etcdserverpb::watch_client::WatchClient;
+use littleraft_api::etcdserverpb::watch_request::RequestUnion;
+use littleraft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use littleraft_launcher::{Addresses, Product, Server};
+use tonic::Streaming;
+use tonic::codegen::tokio_stream::once;
+use tonic::transport::Channel;
+
+use crate::common::connect;
+
+/// A single-member cluster.
+pub struct Side {
+    pub name: &'static str,
+    server: Server,
+    pub member: Addresses,
+}
+
+impl Side {
+    pub fn start(product: &Product, parent: &Path) -> Self {
+        let own = Addresses::free();
+        Self {
+            name: product.name,
+            server: Server::start(product, own, &[own], parent),
+            member: own,
+        }
+    }
+
+    pub async fn kv(&self) -> KvClient<Channel> {
+        KvClient::new(connect(self.member).await)
+    }
+
+    pub async fn watch_client(&self) -> WatchClient<Channel> {
+        WatchClient::new(connect(self.member).await)
+    }
+
+    /// Returns the resident memory of the process.
+    pub fn memory_mib(&self) -> f64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.server.pid()));
+        let status = status.expect("/proc/PID/status should be readable");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
+        kib.expect("status should contain VmRSS")
+            .parse::<f64>()
+            .expect("VmRSS should be a number")
+            / 1024.0
+    }
+}
+
+/// Watches a range, and returns once the watch is established.
+pub async fn watch(
+    mut client: WatchClient<Channel>,
+    (key, range_end): (String, String),
+) -> Streaming<WatchResponse> {
+    let create = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: key.into(),
+        range_end: range_end.into(),
+        ..WatchCreateRequest::default()
+    });
+    let request_union = Some(create);
+    // The request stream must end, because dropping the responses would otherwise not cancel the
+    // watch, and each round would add to the watchers of the previous rounds.
+    let requests = once(WatchRequest { request_union });
+    let answers = client.watch(requests).await.expect("watch should succeed");
+    let mut answers = answers.into_inner();
+    answers.message().await.expect("watch should succeed");
+    answers
+}

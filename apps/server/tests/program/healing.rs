@@ -1,0 +1,434 @@
+//! Self-healing: servers that lose all or part of their data recover it automatically.
+//! `apps/system/self-healing` tests more kinds of corruption under load.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use littleraft::raw::DurableStateMachine;
+use littleraft::testing::remote_peers;
+use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_node::{Corruption, Repairer};
+use littleraft_server::command::command::Kind;
+use littleraft_server::store::{Store, encode};
+
+use crate::common::{Server, http};
+use crate::ctl::{ctl, members, soon, until};
+use crate::fixtures::Disk;
+
+const VALUE: &str = "a value that is found in the files";
+const REPAIRED: &str = "repair finished after";
+
+/// Starts three servers, writes a key, and waits until each server has written its member file.
+fn three(flags: &[&str]) -> Vec<Server> {
+    let three = Server::three_with(flags);
+    soon(&three[0].client_url, &["put", "key", VALUE]);
+    let has_mark = |server: &Server| data(server).with_extension("member").exists();
+    until("all member files", || three.iter().all(has_mark));
+    three
+}
+
+fn data(server: &Server) -> PathBuf {
+    server.flag("--data-dir").into()
+}
+
+fn wipe(server: &mut Server) {
+    server.kill();
+    fs::remove_dir_all(data(server)).expect("path should exist");
+}
+
+/// Corrupts every occurrence of `VALUE` in a file. Returns `true` if the file contained at least
+/// one occurrence.
+fn rot(path: &Path) -> bool {
+    let bytes = fs::read(path).expect("path should exist");
+    let file = fs::File::options()
+        .write(true)
+        .open(path)
+        .expect("file should open");
+    let places = bytes.windows(VALUE.len()).enumerate();
+    let places: Vec<_> = places
+        .filter(|(_, window)| *window == VALUE.as_bytes())
+        .collect();
+    for (at, _) in &places {
+        file.write_all_at(b"A", *at as u64)
+            .expect("write should succeed");
+    }
+    !places.is_empty()
+}
+
+fn await_repaired(server: &Server) {
+    until("the repair to finish", || {
+        server.logged().contains(REPAIRED)
+    });
+    let value = soon(&server.client_url, &["get", "key", "--print-value-only"]);
+    assert_eq!(value.trim(), VALUE);
+}
+
+#[test]
+fn corrupt_store_is_repaired() {
+    let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
+    three[2].stop();
+    assert!(rot(&data(&three[2]).join("store.redb")));
+    three[2].restart();
+    await_repaired(&three[2]);
+    let metrics = http(three[2].address(), "/metrics");
+    assert!(metrics.contains("little_raft_is_repairing 0"), "{metrics}");
+    assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+}
+
+/// Writes keys until the earliest entries have been compacted from the logs. The servers are
+/// restarted after each round, because a server persists its store when it stops.
+fn shorten_logs(three: &mut [Server]) {
+    for round in 0..2 {
+        for number in 0..5 {
+            soon(
+                &three[0].client_url,
+                &["put", &format!("{round}/{number}"), "x"],
+            );
+        }
+        for server in three.iter_mut() {
+            soon(&server.client_url, &["get", "key"]);
+            server.stop();
+            server.restart();
+        }
+    }
+}
+
+#[test]
+fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
+    let mut three = three(&["--snapshot-count=1"]);
+    shorten_logs(&mut three);
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "newest", "x"]);
+    three[2].stop();
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("path should exist");
+    three[2].restart();
+    until("the remedy to be logged", || {
+        three[2]
+            .logged()
+            .contains("run `recover` on a healthy member")
+    });
+    assert!(data(&three[2]).join("raft/manifest").exists());
+
+    three[0].restart();
+    await_repaired(&three[2]);
+    assert_eq!(
+        soon(&three[2].client_url, &["get", "newest"]),
+        "newest\nx\n"
+    );
+}
+
+/// The store's checksums are valid, so only a comparison with the other members detects the
+/// problem.
+#[test]
+fn member_with_a_diverged_store_stops_until_it_is_wiped() {
+    let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
+    three[2].stop();
+    let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("store should open");
+    let (position, library) = store.last_persisted();
+    let put = encode(Kind::Put(PutRequest {
+        key: "key".into(),
+        value: "only here".into(),
+        ..PutRequest::default()
+    }));
+    assert!(store.execute(position, 0, &put).is_ok());
+    store
+        .commit(position, &library)
+        .expect("commit should succeed");
+    drop(store);
+
+    three[2].restart();
+    // An unchanged state is not compared again.
+    soon(&three[0].client_url, &["put", "later", "x"]);
+    for message in [
+        "to wipe this replica",
+        "to start with the diverged state anyway",
+    ] {
+        until("the server to exit", || three[2].exit_status().is_some());
+        assert_eq!(
+            three[2].exit_status().and_then(|status| status.code()),
+            Some(3)
+        );
+        assert!(three[2].logged().contains(message), "{}", three[2].logged());
+        assert!(data(&three[2]).join("store.redb").exists());
+        three[2].restart();
+    }
+    wipe(&mut three[2]);
+    three[2].restart();
+    await_repaired(&three[2]);
+}
+
+/// Moves a stopped server's data onto a separate file system.
+fn mount(server: &Server, options: &str) -> Option<Disk> {
+    let (data, before) = (data(server), data(server).with_extension("before"));
+    fs::rename(&data, &before).expect("path should exist");
+    let disk = Disk::at(&data, options)?;
+    let mut copy = Command::new("cp");
+    let copied = copy.arg("-a").arg(before.join(".")).arg(&data).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+    Some(disk)
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn unmounted_volume_is_not_treated_as_wiped() {
+    check_unmounted_volume(&mut three(&[])[2]);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn unmounted_volume_of_a_sole_member_is_not_treated_as_wiped() {
+    let mut sole = Server::ours();
+    soon(&sole.client_url, &["put", "key", "value"]);
+    check_unmounted_volume(&mut sole);
+}
+
+#[cfg(target_os = "linux")]
+fn check_unmounted_volume(server: &mut Server) {
+    server.stop();
+    let Some(disk) = mount(server, "size=1g") else {
+        return;
+    };
+    let member_file = data(server).with_extension("member");
+    let before = fs::read(&member_file).ok();
+    server.restart();
+    until("the member file to record the volume", || {
+        fs::read(&member_file).ok() != before
+    });
+    server.stop();
+    drop(disk);
+    server.restart();
+    until("the server to refuse to start", || {
+        server.logged().contains("is not mounted now; mount it")
+    });
+    assert!(!data(server).join("raft/identity").exists());
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn old_data_is_deleted_early_only_on_a_small_disk_after_the_demotion() {
+    let mut three = three(&[]);
+    three[2].stop();
+    let Some(disk) = mount(&three[2], "size=1g") else {
+        return;
+    };
+    let data = data(&three[2]);
+    let mut healing = Repairer::new(&data);
+    (healing.log_dir, healing.state) = (data.join("raft"), vec![data.join("large")]);
+    healing.options.repairs_per_day = 1000;
+    let create = |bytes| {
+        let large = fs::File::create(data.join("large")).expect("file should be created");
+        large
+            .set_len(bytes)
+            .expect("sparse file should be extended");
+    };
+    let is_repaired = || {
+        let old = healing.inspect().expect("directory should be readable");
+        let now = std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("clock should be set");
+        let corruption = Corruption::State("a test".into());
+        healing
+            .repair(&old, &corruption, &remote_peers(), now)
+            .is_ok()
+    };
+    for (bytes, is_kept) in [(1 << 20, true), (2 << 30, false)] {
+        create(bytes);
+        until("the repair to succeed", is_repaired);
+        assert_eq!(data.join("raft/corrupt").exists(), is_kept);
+    }
+    three[1].kill();
+    create(2 << 30);
+    assert!(!is_repaired() && data.join("large").exists());
+    drop(disk);
+}
+
+#[test]
+fn wiped_member_needs_no_initial_flags() {
+    let mut three = three(&[]);
+    wipe(&mut three[2]);
+    three[2].drop_flag("--initial-cluster");
+    three[2].drop_flag("--initial-advertise-peer-urls");
+    three[2].restart();
+    await_repaired(&three[2]);
+    assert_eq!(members(&three[2].client_url).len(), 3);
+}
+
+#[test]
+fn two_wiped_members_wait_but_three_bootstrap_again() {
+    let mut three = three(&[]);
+    three[2].kill();
+    for server in &mut three[..2] {
+        wipe(server);
+        server.restart();
+    }
+    // Without their member files, the two servers would bootstrap a new cluster after ten seconds.
+    let both = format!("{},{}", three[0].client_url, three[1].client_url);
+    let started_at = std::time::Instant::now();
+    while started_at.elapsed().as_secs() < 13 {
+        let put = ctl(&[
+            "--endpoints",
+            &both,
+            "--command-timeout=2s",
+            "put",
+            "new",
+            "x",
+        ]);
+        assert!(!put.status.success(), "two wiped members accepted a write");
+    }
+
+    fs::remove_dir_all(data(&three[2])).expect("path should exist");
+    three[2].restart();
+    soon(&both, &["put", "new", "x"]);
+    assert_eq!(soon(&both, &["get", "key"]), "");
+    until("a warning", || {
+        three[0].logged().contains("now belongs to a new cluster")
+    });
+}
+
+/// Only the replaced member has the newest entry. To be elected, it needs the vote of another
+/// member, which was offline during the replacement and therefore has no record of the replaced
+/// member's new data directory.
+#[test]
+fn replaced_member_gets_vote_from_member_that_was_offline() {
+    let mut five = Server::group(&[&[][..]; 5]);
+    let first = five[0].client_url.clone();
+    soon(&first, &["put", "key", VALUE]);
+    for server in &five {
+        until("the member file", || {
+            data(server).with_extension("member").exists()
+        });
+    }
+    // After a linearizable read, the server has applied all earlier entries, including those that
+    // record each member's data directory.
+    soon(&five[4].client_url, &["get", "key"]);
+    five[4].stop();
+
+    let (peer, list) = (five[1].flag("--listen-peer-urls"), members(&first));
+    let id = list
+        .iter()
+        .find(|row| row.contains(&peer))
+        .and_then(|row| row.split(", ").next());
+    wipe(&mut five[1]);
+    soon(
+        &first,
+        &["member", "remove", id.expect("member should be listed")],
+    );
+    soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
+    five[1].set_flag("--initial-cluster-state", "existing");
+    five[1].restart();
+    until("the member to become a voter", || {
+        five[1].logged().contains(REPAIRED)
+    });
+
+    five[3].stop();
+    soon(&five[1].client_url, &["put", "newest", "x"]);
+    five[0].kill();
+    five[2].kill();
+    five[3].restart();
+    five[4].restart();
+    assert_eq!(soon(&five[4].client_url, &["get", "newest"]), "newest\nx\n");
+}
+
+#[test]
+fn member_with_a_truncated_log_does_not_vote() {
+    let mut three = three(&[]);
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "newest", "acknowledged"]);
+    three[1].kill();
+    three[2].kill();
+    let segment = data(&three[2]).join("raft/0000000000000001.log");
+    let bytes = fs::read(&segment).expect("reads");
+    let at = bytes
+        .windows(12)
+        .position(|window| window == b"acknowledged");
+    fs::write(
+        &segment,
+        &bytes[..at.expect("segment should contain the write")],
+    )
+    .expect("truncates");
+
+    three[0].restart();
+    three[2].restart();
+    until("the truncation to be reported", || {
+        three[2].logged().contains("truncated")
+    });
+    three[1].restart();
+    await_repaired(&three[2]);
+    let newest = soon(
+        &three[0].client_url,
+        &["get", "newest", "--print-value-only"],
+    );
+    assert_eq!(newest.trim(), "acknowledged");
+}
+
+#[test]
+fn running_member_heals_after_its_directory_is_removed() {
+    let mut three = three(&[]);
+    let directory = data(&three[2]);
+    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    await_repaired(&three[2]);
+    three[0].kill();
+    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+}
+
+#[test]
+fn running_member_heals_after_its_store_is_deleted() {
+    let three = three(&[]);
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    await_repaired(&three[2]);
+    assert!(data(&three[2]).join("store.redb").exists());
+}
+
+#[test]
+fn running_witness_heals_after_its_directory_is_removed() {
+    let three = Server::two_and_a_witness();
+    soon(&three[0].client_url, &["put", "key", VALUE]);
+    let directory = data(&three[2]);
+    until("its member file", || {
+        directory.with_extension("member").exists()
+    });
+    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    until("the repair", || three[2].logged().contains(REPAIRED));
+    until("the directory to be claimed", || {
+        directory.join("witness").exists()
+    });
+}
+
+#[test]
+fn unrepairable_corruption_exits_with_code_3() {
+    let mut three = three(&["--repairs-per-day=0"]);
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    until("the server to exit", || three[2].exit_status().is_some());
+    assert_eq!(
+        three[2].exit_status().and_then(|status| status.code()),
+        Some(3)
+    );
+    let log = three[2].logged();
+    assert!(log.contains("cannot repair this member"), "{log}");
+    let last = log.lines().last().expect("log should not be empty");
+    assert!(
+        last.contains("store.redb is corrupt") && last.contains("restore a backup"),
+        "{log}"
+    );
+}
+
+#[test]
+fn signal_interrupts_a_repair() {
+    let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
+    three[0].kill();
+    three[1].kill();
+    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    until("the repair", || {
+        three[2].logged().contains("waiting for peers")
+    });
+    assert!(http(three[2].address(), "/livez").contains("ok"));
+    assert_eq!(three[2].stop().code(), Some(3));
+    assert!(!three[2].logged().contains("cannot repair this member"));
+}

@@ -1,0 +1,89 @@
+// A fake dashboard server with synthetic clusters. Run it manually with `node fake.mjs demo 8080`.
+
+import { createServer } from 'node:http';
+import { readFile } from 'node:fs/promises';
+import { fileURLToPath } from 'node:url';
+import { frameAt, past, recording, story, termAfter } from './group.mjs';
+
+const web = new URL('../../library/dashboard/web/', import.meta.url);
+const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml', json: 'application/json' };
+const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'";
+
+/** Starts a server. `options` configure the cluster, and `events` is the length of its history. */
+export async function serve({ mode = 'watch', port = 0, events = 56, every = 150, ...options } = {}) {
+  const group = { term: termAfter(events), ...options, entries: 12345 };
+  const streams = new Set();
+  let done = past(events, Date.now() - 1000, options);
+  const tell = (response, value) => response.write(`data: ${JSON.stringify(value)}\n\n`);
+  const beat = setInterval(() => {
+    group.entries += 3;
+    const frame = frameAt(Date.now(), { ...group, events: group.news?.splice(0) });
+    if (frame.events?.length) done.push(frame);
+    streams.forEach(stream => tell(stream, frame));
+  }, every);
+
+  const act = ({ action, replica, key, value }) => {
+    const at = frameAt(0, group).replicas.findIndex(({ name }) => name === replica);
+    const down = new Set(group.down ?? []);
+    const set = condition => { group.conditions = { ...group.conditions, [at]: condition }; };
+    const does = {
+      kill: () => { down.add(at); set(undefined); }, start: () => down.delete(at), replace: () => { down.delete(at); set(undefined); },
+      pause: () => set('paused'), resume: () => set(undefined), 'cut-off': () => set('cut-off'), mend: () => set(undefined),
+      add: () => { group.size = (group.size ?? 3) + 1; },
+      put: () => { group.keys = { ...group.keys, [key]: value }; },
+      get: () => ({ value: group.keys?.[key] ?? null, revision: 7 }),
+    };
+    const extra = does[action]?.() ?? {};
+    group.down = [...down];
+    if (at >= 0) group.news = [{ ...story(0, 1, 1)[1](Date.now()), replica: frameAt(0, group).replicas[at].id }];
+    const what = [action, replica ?? key].filter(Boolean).join(' ');
+    return { text: { en: `Done: ${what}.`, zh: `完成：${what}。` }, ...(typeof extra === 'object' ? extra : {}) };
+  };
+
+  const server = createServer(async (request, response) => {
+    response.setHeader('Content-Security-Policy', policy);
+    const path = new URL(request.url, 'http://host').pathname.slice(1);
+    const json = value => response.setHeader('Content-Type', 'application/json').end(JSON.stringify(value));
+    if (path === 'about') return json({ mode, endpoints: ['127.0.0.1:2379', '127.0.0.1:2381', '127.0.0.1:2383'], max_replicas: 10, recordings: [{ file: 'election.json', title: recording().title }] });
+    if (path === 'recordings/election.json') return json(recording(options));
+    if (path === 'do') {
+      let body = '';
+      for await (const part of request) body += part;
+      return json(act(JSON.parse(body)));
+    }
+    if (path === 'frames' || path === 'watch') {
+      response.writeHead(200, { 'Content-Type': 'text/event-stream' });
+      if (path === 'watch') return tell(response, { value: 'hello', revision: 8 });
+      done.forEach(frame => tell(response, frame));
+      streams.add(response);
+      return request.on('close', () => streams.delete(response));
+    }
+    try {
+      const name = path || 'index.html';
+      const content = await readFile(new URL(name, web));
+      return response.setHeader('Content-Type', types[name.split('.').pop()] ?? 'text/plain').end(content);
+    } catch {
+      return response.writeHead(404).end();
+    }
+  });
+  await new Promise(ready => server.listen(port, '127.0.0.1', ready));
+  return {
+    url: `http://127.0.0.1:${server.address().port}/`,
+    port: server.address().port,
+    /** Keeps the connections open but stops sending. */
+    silence() {
+      clearInterval(beat);
+      streams.clear();
+    },
+    async stop() {
+      clearInterval(beat);
+      server.closeAllConnections();
+      await new Promise(ready => server.close(ready));
+    },
+  };
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const { url } = await serve({ mode: process.argv[2], port: Number(process.argv[3] ?? 0) });
+  console.log(url);
+}
