@@ -1,0 +1,164 @@
+//! The demo as a user runs it.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use littleraft_dashboard::frame::{Condition, Frame, MemberRole};
+use serde_json::json;
+use tempfile::TempDir;
+
+/// A timeout that only detects a hang.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn demo(option: &str, dir: &TempDir) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_littleraft-demo"));
+    command.arg(option).env("TMPDIR", dir.path());
+    command
+}
+
+/// A demo without a tour, which is killed on drop.
+struct Running {
+    process: Child,
+    address: String,
+    _stdout: BufReader<ChildStdout>,
+    _dir: TempDir,
+}
+
+impl Running {
+    fn start() -> Self {
+        let dir = TempDir::new().unwrap();
+        let mut command = demo("--no-tour", &dir);
+        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut stdout = BufReader::new(process.stdout.take().unwrap());
+        let mut lines = stdout.by_ref().lines().map(Result::unwrap);
+        let address = lines.find_map(|line| Some(line.split_once("http://")?.1.to_owned()));
+        assert!(lines.any(|line| line.starts_with("Your turn")));
+        Self {
+            process,
+            address: address.unwrap(),
+            _stdout: stdout,
+            _dir: dir,
+        }
+    }
+
+    /// HTTP/1.0 avoids chunked encoding.
+    fn send(&self, request: &str, body: &str) -> BufReader<TcpStream> {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let length = body.len();
+        let headers = format!("Content-Type: application/json\r\nContent-Length: {length}");
+        let request = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}");
+        stream.write_all(request.as_bytes()).unwrap();
+        BufReader::new(stream)
+    }
+
+    /// Repeats a request until it succeeds, because it fails during an election.
+    fn request(&self, request: &str, body: &str) -> String {
+        let mut response = String::new();
+        until(request, || {
+            response = std::io::read_to_string(self.send(request, body)).unwrap();
+            response.starts_with("HTTP/1.0 200")
+        });
+        response
+    }
+
+    fn click(&self, action: &str, replica: &str) {
+        let body = json!({ "action": action, "replica": replica });
+        self.request("POST /do", &body.to_string());
+    }
+
+    /// Waits until the dashboard shows exactly these replicas, all of them as voters.
+    fn shows(&self, expected: &[(&str, Condition)]) {
+        let (since, deadline) = (littleraft_dashboard::now(), Instant::now() + TIMEOUT);
+        for line in self.send("GET /frames", "").lines().map(Result::unwrap) {
+            let Some(json) = line.strip_prefix("data: ") else {
+                continue;
+            };
+            let frame: Frame = serde_json::from_str(json).unwrap();
+            let voters = frame
+                .replicas
+                .iter()
+                .filter(|one| one.part == MemberRole::Voter);
+            let shown: Vec<_> = voters.map(|one| (&*one.id, one.condition)).collect();
+            if frame.time > since && shown == expected && shown.len() == frame.replicas.len() {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{shown:?} is not {expected:?}");
+        }
+        panic!("the stream has ended");
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+fn until(goal: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {goal}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn tour_verifies_all_writes_and_removes_its_directory() {
+    let dir = TempDir::new().unwrap();
+    let output = demo("--tour", &dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert!(
+        stdout.ends_with("none was lost or applied twice.\n"),
+        "{stdout}"
+    );
+    assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+}
+
+#[cfg(unix)]
+#[test]
+fn buttons_break_and_replace_replicas() {
+    use Condition::{CutOff, Down, Paused, Runs};
+    let demo = Running::start();
+    demo.request("POST /keys/greeting", "hello");
+    for (action, condition, undo) in [
+        ("pause", Paused, "resume"),
+        ("cut-off", CutOff, "mend"),
+        ("kill", Down, "start"),
+    ] {
+        demo.shows(&[("1", Runs), ("2", Runs), ("3", Runs)]);
+        demo.click(action, "2");
+        demo.shows(&[("1", Runs), ("2", condition), ("3", Runs)]);
+        demo.click(undo, "2");
+    }
+    demo.click("add", "");
+    demo.shows(&[("1", Runs), ("2", Runs), ("3", Runs), ("4", Runs)]);
+    demo.click("kill", "1");
+    demo.click("replace", "1");
+    demo.shows(&[("2", Runs), ("3", Runs), ("4", Runs), ("5", Runs)]);
+    assert!(demo.request("GET /keys/greeting", "").ends_with("hello\n"));
+}
+
+#[test]
+fn replicas_exit_when_the_demo_is_killed() {
+    let demo = Running::start();
+    let port: u16 = demo.address.rsplit_once(':').unwrap().1.parse().unwrap();
+    let connect = |id| TcpStream::connect(("127.0.0.1", port + id));
+    let connections = [1, 2, 3].map(|id| {
+        until("a replica to start", || connect(id).is_ok());
+        connect(id).unwrap()
+    });
+    drop(demo);
+    for mut connection in connections {
+        connection.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let ended = connection.read(&mut [0]).map_err(|error| error.kind());
+        assert!(
+            matches!(ended, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)),
+            "{ended:?}"
+        );
+    }
+}
