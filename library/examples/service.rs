@@ -12,6 +12,7 @@ use axum::{Json, Router};
 use littleraft::error::StopReason;
 use littleraft::request::Leadership;
 use littleraft::{Context, Replica, StateMachine};
+use littleraft_dashboard::Dashboard;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -156,6 +157,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     } else {
         builder.join(seeds).address(raft_address(id))
     };
+    let dashboard = Dashboard::new().peers((9001..=9003).map(|n| format!("http://127.0.0.1:{n}")));
+    let builder = dashboard.serve(builder, format!("127.0.0.1:{}", 9000 + id))?;
     let replica = builder.start(Registry::default)?;
 
     let routes = Router::new()

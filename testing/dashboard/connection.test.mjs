@@ -32,3 +32,8 @@ test('an unresponsive server is detected', () => withPage(browser, {}, {}, async
   fake.silence();
   await page.getByRole('heading', { name: /^No updates from the server/ }).waitFor({ timeout: limit(5000) });
 }));
+
+test('a follower without peers does not report the other followers as failed', () => withPage(browser, { conditions: { 2: 'unknown' } }, {}, async page => {
+  await page.getByRole('heading', { name: /is the leader\. To see the other followers/ }).waitFor();
+  assert.equal(await page.locator('.verdict li, .majority, .strike').count(), 0);
+}));

@@ -22,14 +22,16 @@ test('a replica can be added', () => withPage(browser, { mode: 'demo' }, {}, asy
 test('a key can be written, read and watched, and the commands are quoted', () => withPage(browser, { mode: 'demo' }, {}, async page => {
   await page.getByLabel('Key', { exact: true }).fill('a key');
   await page.getByLabel('Value', { exact: true }).fill("it's");
-  await page.getByText(`put 'a key' 'it'\\''s'`).waitFor();
+  await page.getByText(`/keys/a%20key --data-raw 'it'\\''s'`).waitFor();
   const answers = page.getByRole('log', { name: 'Responses' });
   await page.getByRole('button', { name: 'Put', exact: true }).click();
   await answers.getByText('Done: put a key.').waitFor();
   await page.getByRole('button', { name: 'Get', exact: true }).click();
-  await answers.getByText("a key = it's (revision 7)").waitFor();
+  await answers.getByText("a key = it's").waitFor();
   await page.getByRole('button', { name: 'Watch', exact: true }).click();
-  await answers.getByText('a key = hello (revision 8)').waitFor();
+  await page.getByLabel('Value', { exact: true }).fill('new');
+  await page.getByRole('button', { name: 'Put', exact: true }).click();
+  await answers.getByText('a key = new').waitFor();
   await page.getByRole('button', { name: 'Stop watching' }).click();
 }));
 

@@ -31,7 +31,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
       pause: () => set('paused'), resume: () => set(undefined), 'cut-off': () => set('cut-off'), mend: () => set(undefined),
       add: () => { group.size = (group.size ?? 3) + 1; },
       put: () => { group.keys = { ...group.keys, [key]: value }; },
-      get: () => ({ value: group.keys?.[key] ?? null, revision: 7 }),
+      get: () => ({ value: group.keys?.[key] ?? null }),
     };
     const extra = does[action]?.() ?? {};
     group.down = [...down];
@@ -44,16 +44,15 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     response.setHeader('Content-Security-Policy', policy);
     const path = new URL(request.url, 'http://host').pathname.slice(1);
     const json = value => response.setHeader('Content-Type', 'application/json').end(JSON.stringify(value));
-    if (path === 'about') return json({ mode, endpoints: ['127.0.0.1:2379', '127.0.0.1:2381', '127.0.0.1:2383'], max_replicas: 10, recordings: [{ file: 'election.json', title: recording().title }] });
+    if (path === 'about') return json({ mode, url: 'http://127.0.0.1:7300', max_replicas: 10, recordings: [{ file: 'election.json', title: recording().title }] });
     if (path === 'recordings/election.json') return json(recording(options));
     if (path === 'do') {
       let body = '';
       for await (const part of request) body += part;
       return json(act(JSON.parse(body)));
     }
-    if (path === 'frames' || path === 'watch') {
+    if (path === 'frames') {
       response.writeHead(200, { 'Content-Type': 'text/event-stream' });
-      if (path === 'watch') return tell(response, { value: 'hello', revision: 8 });
       done.forEach(frame => tell(response, frame));
       streams.add(response);
       return request.on('close', () => streams.delete(response));

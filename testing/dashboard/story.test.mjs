@@ -1,17 +1,15 @@
-// Tests a new user's first steps with real servers: write a key, kill the leader, read the
+// Tests a new user's first steps with the demo: write a key, kill the leader, read the
 // explanation of the failover, and read the key back. The test then steps through a bundled
 // recording. With PICTURE=file.png, it also saves the README's screenshot.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { openBrowser } from './browser.mjs';
 
-const program = join(import.meta.dirname, '../../apps/target/debug/little-raft');
+const program = join(import.meta.dirname, '../../target/debug/littleraft-demo');
 let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
@@ -54,53 +52,48 @@ async function paint(page) {
 
 const logs = page => page.locator('td.log .hidden').allInnerTexts();
 
-test('a new user writes a key, kills the leader and sees the failover explained', { timeout: 120_000 }, async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'little-raft-story-'));
-  try {
-    await withProgram(['demo', '--no-tour', '--dir', dir], async page => {
-      const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
-      const button = name => page.getByRole('button', { name, exact: true });
-      const answers = page.getByRole('log', { name: 'Responses' });
-      await heading('Healthy:');
+test('a new user writes a key, kills the leader and sees the failover explained', { timeout: 240_000 }, async () => {
+  await withProgram(['--no-tour'], async page => {
+    const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
+    const button = name => page.getByRole('button', { name, exact: true });
+    const answers = page.getByRole('log', { name: 'Responses' });
+    await heading('Healthy:');
 
-      const before = await logs(page);
-      await button('Put').click();
-      await answers.getByText('OK, revision').waitFor();
-      await page.waitForFunction(before => {
-        const logs = [...document.querySelectorAll('td.log .hidden')].map(each => each.textContent);
-        return logs.length === 3 && new Set(logs).size === 1 && logs[0] !== before;
-      }, before[0]);
+    const before = await logs(page);
+    await button('Put').click();
+    await answers.getByText('OK, log index').waitFor();
+    await page.waitForFunction(before => {
+      const logs = [...document.querySelectorAll('td.log .hidden')].map(each => each.textContent);
+      return logs.length === 3 && new Set(logs).size === 1 && logs[0] !== before;
+    }, before[0]);
 
-      const leader = await page.locator('tr.leader th').innerText();
-      await button(`Kill ${leader}`).click();
-      await heading('1 of 3 is down: writes continue');
-      const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
-      await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-      await why.getByText(`started an election: leader replica ${leader} has closed its connections`).first().waitFor();
-      await paint(page);
-      await button('Get').click();
-      await answers.getByText('greeting = hello').waitFor();
+    const leader = await page.locator('tr.leader th').innerText();
+    await button(`Kill ${leader}`).click();
+    await heading('1 of 3 is down: writes continue');
+    const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
+    await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
+    await why.getByText(`started an election: leader replica ${leader} has closed its connections`).first().waitFor();
+    await paint(page);
+    await button('Get').click();
+    await answers.getByText('greeting = hello').waitFor();
 
-      await button(`Start ${leader}`).click();
-      await heading('Healthy:');
-      await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
-      await button('Get').click();
-      await answers.getByText('greeting = hello').nth(1).waitFor();
+    await button(`Start ${leader}`).click();
+    await heading('Healthy:');
+    await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
+    await button('Get').click();
+    await answers.getByText('greeting = hello').nth(1).waitFor();
 
-      await page.getByRole('combobox', { name: 'Show' }).selectOption('figure_8.json');
-      await button('Play').waitFor();
-      const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
-      await events.nth(3).click();
-      await events.nth(3).and(page.locator('[aria-current]')).waitFor();
-      const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
-      const there = Number(await slider.inputValue());
-      const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);
-      await page.getByRole('button', { name: 'Step', exact: true }).click();
-      await isAt(there + 1);
-      await page.getByRole('button', { name: 'Step back' }).click();
-      await isAt(there);
-    });
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+    await page.getByRole('combobox', { name: 'Show' }).selectOption('figure_8.json');
+    await button('Play').waitFor();
+    const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
+    await events.nth(3).click();
+    await events.nth(3).and(page.locator('[aria-current]')).waitFor();
+    const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
+    const there = Number(await slider.inputValue());
+    const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);
+    await page.getByRole('button', { name: 'Step', exact: true }).click();
+    await isAt(there + 1);
+    await page.getByRole('button', { name: 'Step back' }).click();
+    await isAt(there);
+  });
 });

@@ -16,6 +16,7 @@ use littleraft::Replica;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Event;
 use littleraft_common::metrics::{Registrar, ReplicaMetrics, signed};
+use littleraft_dashboard::Recorder;
 use prometheus::core::Collector;
 use prometheus::{HistogramVec, IntCounterVec, Registry, TEXT_FORMAT};
 use rustix::fs::statvfs;
@@ -31,6 +32,8 @@ pub struct Metrics {
     fsyncs: HistogramVec,
     round_trips: HistogramVec,
     data_dir: PathBuf,
+    /// The replica's history, for the dashboard.
+    pub(crate) recorder: Recorder,
 }
 
 impl Metrics {
@@ -67,6 +70,7 @@ impl Metrics {
                 16,
             ),
             data_dir: data_dir.into(),
+            recorder: Recorder::default(),
             registrar,
         })
     }

@@ -91,6 +91,9 @@ impl ReplicaOptions {
         let metrics = Metrics::new(&self.data_dir);
         let observer = Arc::clone(&metrics);
         let mut builder = self.builder(name)?;
+        if self.admin.listen_admin.is_some() {
+            builder = metrics.recorder.attach(builder);
+        }
         Staging::new(&self.data_dir).finish()?;
         if let Some((archive, _)) = &archive {
             let command = self.restore_command();

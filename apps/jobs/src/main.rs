@@ -91,7 +91,7 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let service = Service::start(&options.replica, options.max_job_size)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     if let Some(admin) = admin {
-        admin.serve(&service.replica, Router::new());
+        admin.serve(&service.replica, &service.metrics, Router::new());
     }
     if let Some(port) = metrics_port {
         tokio::spawn(metrics::serve(port, Arc::clone(&service)));

@@ -202,7 +202,11 @@ async fn serve(
     let service = Service::start(options, flags)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     if let Some(admin) = admin {
-        admin.serve(&service.replica, policy::routes(&service.replica));
+        admin.serve(
+            &service.replica,
+            &service.metrics,
+            policy::routes(&service.replica),
+        );
     }
     let has_auth = users.is_some();
     let server = Server {

@@ -29,7 +29,6 @@ use crate::store::{
     CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
     txn_cost,
 };
-use crate::views::Views;
 use crate::work::offload;
 
 /// How long a command that frees space is retried while the log's disk is full. A retry can succeed
@@ -53,7 +52,6 @@ pub struct Node {
     replica: Replica<Store>,
     max_request_bytes: usize,
     metrics: Arc<Metrics>,
-    views: Arc<Views>,
     has_caught_up: Arc<AtomicBool>,
     barrier: ReadBarrier,
 }
@@ -61,18 +59,12 @@ pub struct Node {
 impl Node {
     /// Creates a node that proposes commands of up to `max_request_bytes` bytes to `replica` and
     /// records metrics for them.
-    pub fn new(
-        replica: Replica<Store>,
-        max_request_bytes: usize,
-        metrics: Arc<Metrics>,
-        views: Arc<Views>,
-    ) -> Self {
+    pub fn new(replica: Replica<Store>, max_request_bytes: usize, metrics: Arc<Metrics>) -> Self {
         Self {
             cluster_id: replica.status().cluster_id,
             replica,
             max_request_bytes,
             metrics,
-            views,
             has_caught_up: Arc::default(),
             barrier: ReadBarrier::default(),
         }
@@ -129,7 +121,6 @@ impl Node {
             self.metrics.proposal_failed();
         }
         let applied = applied.map_err(propose_error_status)?;
-        self.views.answered(started_at.elapsed());
         let applied = applied.map_err(rejected)?;
         if applied.is_long() {
             offload(|| applied.answer()).await

@@ -121,7 +121,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let service = Service::start(&options.replica)?;
     apps_common::exit_with_replica(&service.replica, &service.archiving)?;
     if let Some(admin) = admin {
-        admin.serve(&service.replica, Router::new());
+        admin.serve(&service.replica, &service.metrics, Router::new());
     }
     let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();

@@ -55,6 +55,9 @@ pub struct Replica {
     pub part: MemberRole,
     /// The condition of the process.
     pub condition: Condition,
+    /// Whether the replica has sent no report of its own, so that its log is unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_inferred: bool,
     /// The current term.
     pub term: u64,
     /// The ID of the current leader, if known.
@@ -116,6 +119,8 @@ pub enum Condition {
     Runs,
     /// The replica is not responding. The frame contains its last known state.
     Silent,
+    /// The dashboard has no information about the replica.
+    Unknown,
     /// The replica was started but is not responding yet.
     Starts,
     /// The process is paused.
@@ -173,9 +178,9 @@ pub struct ReplicaMetrics {
     pub writes: f64,
     /// The number of log syncs.
     pub flushes: f64,
-    /// The median write latency.
+    /// The median sync latency.
     pub median: f64,
-    /// The p99 write latency.
+    /// The p99 sync latency.
     pub p99: f64,
 }
 

@@ -1,13 +1,37 @@
-//! The web dashboard, which displays a running cluster and replays recordings.
+//! A web dashboard for any [Little Raft](https://docs.rs/littleraft) replica. It shows the health of
+//! the cluster, the progress of each log, and the cause of each leader change.
 //!
-//! - [`frame`] defines the data that is displayed.
-//! - [`feed`] broadcasts frames to subscribers.
-//! - [`handlers`] contains the HTTP handlers and serves the static files.
+//! ```no_run
+//! # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use littleraft_dashboard::Dashboard;
 //!
-//! The front end is in the `web` directory and needs no build step.
+//! let builder = Replica::builder(1).members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001")]);
+//! let dashboard = Dashboard::new().peers(["http://10.0.0.2:9001"]);
+//! let replica = dashboard.serve(builder, "10.0.0.1:9001")?.start(Counter::default)?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Dashboard::serve`] needs no async runtime. [`Dashboard::attach`] returns an axum router
+//! instead, which you can put behind your own authentication and TLS.
+//!
+//! # Security
+//!
+//! The dashboard is read-only. It never shows commands, the state or the text of an error, which
+//! could contain your data. It has no authentication, so serve it on a private address. It rejects
+//! [unknown host names](Dashboard::allow_hosts) and other origins, and serves at most 64 browsers.
+//!
+//! # Reading the source
+//!
+//! A [`Recorder`] turns the status and the events of one replica into reports. `live/merge`
+//! combines the reports of all members into [`frame`]s, and `live/http` streams these to the browser.
+//! The front end is in the `web` directory, and needs no build step.
 
-#[cfg(feature = "answers")]
-pub mod feed;
 pub mod frame;
-#[cfg(feature = "answers")]
-pub mod handlers;
+
+#[cfg(feature = "serve")]
+mod live;
+
+#[cfg(feature = "serve")]
+pub use live::{Dashboard, Peers, Recorder, now};

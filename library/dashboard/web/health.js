@@ -18,24 +18,26 @@ export function healthOf(frame) {
     missing: needed - answering.length,
     spare: answering.length - needed,
     gone: voters.every(({ condition }) => condition === 'runs' || condition === 'down'),
+    unknown: voters.filter(({ condition }) => condition === 'unknown').length,
     leader: leader?.name,
     problems: problemsOf(frame, leader),
   };
   return { ...health, verdict: verdictOf(health) };
 }
 
-function verdictOf({ all, up, needed, leader }) {
+function verdictOf({ all, up, needed, unknown, leader }) {
   if (all === 0) return 'empty';
+  if (unknown) return leader ? 'following' : 'notFollowing';
   if (up < needed) return 'noMajority';
   if (!leader) return 'noLeader';
   return up === all ? 'well' : 'degraded';
 }
 
 /** The severity of each verdict. */
-export const levels = { empty: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', well: 'good' };
+export const levels = { empty: 'wait', following: 'good', notFollowing: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', well: 'good' };
 
 function problemsOf(frame, leader) {
-  const members = frame.replicas.filter(({ part }) => part !== 'none');
+  const members = frame.replicas.filter(({ part, condition }) => part !== 'none' && condition !== 'unknown');
   return members.flatMap(replica => {
     if (replica.condition !== 'runs') return [{ replica, kind: replica.condition }];
     if (replica.archive_behind_since) return [{ replica, kind: 'archive', since: replica.archive_behind_since }];

@@ -49,7 +49,7 @@ export class History {
   #sample(leader, { time, replicas }) {
     const last = this.samples.at(-1);
     if (last && time - last.time < SAMPLE_EVERY) return;
-    // Clients send writes to all replicas, so report the highest latency of any replica.
+    // Any replica's disk can delay a commit, so report the highest sync latency.
     const slowest = name => Math.max(...replicas.map(({ figures }) => figures?.[name] ?? 0)) || null;
     const figures = leader?.figures && { ...leader.figures, median: slowest('median'), p99: slowest('p99') };
     this.samples.push({ time, figures: figures ?? null });
@@ -86,3 +86,6 @@ export function leaderOf(frame) {
   const leaders = frame.replicas.filter(({ state, condition }) => state === 'leader' && condition === 'runs');
   return leaders.reduce((best, next) => (best && best.term >= next.term ? best : next), null);
 }
+
+/** Returns a replica's term, or a question mark if nothing has been reported about it. */
+export const termOf = ({ term, is_inferred, condition }) => (is_inferred && condition !== 'runs' ? '?' : term);

@@ -22,7 +22,7 @@ export function partOf(frame, width) {
   }
   // Widen the index range to include running replicas that are lagging. The log of a replica that
   // is down may end before the start of the range.
-  const running = frame.replicas.filter(({ condition, part }) => condition === 'runs' && part !== 'none');
+  const running = frame.replicas.filter(({ condition, part, is_inferred }) => condition === 'runs' && part !== 'none' && !is_inferred);
   const lows = running.map(({ log }) => Math.min(log.applied, log.flushed));
   const lack = to - Math.min(to, ...lows);
   let size = SMALLEST;

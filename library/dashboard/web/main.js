@@ -56,7 +56,7 @@ const actions = {
     try {
       const response = await fetch('do', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(request) });
       const answer = await response.json();
-      return { ...answer, text: answer.text[state.language], failed: !response.ok };
+      return { ...answer, text: answer.text?.[state.language], failed: !response.ok };
     } catch {
       return { text: languages[state.language].failed, failed: true };
     }

@@ -65,7 +65,7 @@ function Live({ state, actions, words }) {
     ${selected && html`<${Past} ...${{ history, selected, lost, actions, words }} />`}
     <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, start: null, choose: actions.choose }}
       messages=${[]} kinds=${[]} time=${frame.time}>
-      ${about.mode === 'demo' && html`<${TryIt} endpoints=${about.endpoints} send=${actions.send} />`}
+      ${about.mode === 'demo' && html`<${TryIt} url=${about.url} send=${actions.send} />`}
     <//>`;
 }
 

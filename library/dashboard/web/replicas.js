@@ -3,7 +3,7 @@
 import { html, useRef } from './preact.js';
 import { number, short } from './format.js';
 import { behindLeader } from './health.js';
-import { leaderOf } from './history.js';
+import { leaderOf, termOf } from './history.js';
 import { Axis, Log, partOf } from './logs.js';
 import { Button, useWidth } from './shared.js';
 import { useWords } from './words.js';
@@ -40,8 +40,8 @@ function Row({ replica, leader, part, act }) {
     <tr role="row" class=${runs ? replica.state : replica.condition}>
       <th role="rowheader" scope="row" class="replica">${replica.name}</th>
       <td role="cell" class="state">${state.filter(Boolean).join(' · ')}</td>
-      <td role="cell" class="term">${words.term} ${replica.term}</td>
-      <td role="cell" class="log"><${Log} log=${replica.log} part=${part} /></td>
+      <td role="cell" class="term">${words.term} ${termOf(replica)}</td>
+      <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} part=${part} />`}</td>
       <td role="cell" class="behind">${follower && lag(words, leader, follower)}</td>
       <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
         ${runs && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>

@@ -3,7 +3,7 @@
 import { html, useRef } from './preact.js';
 import { number, short, shortNames } from './format.js';
 import { behindLeader } from './health.js';
-import { leaderOf } from './history.js';
+import { leaderOf, termOf } from './history.js';
 import { Dots, MessageLegend } from './messages.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
@@ -23,7 +23,7 @@ export function Ring({ frame, messages, time, still, kinds }) {
       ${places && html`
         <svg width=${width} height=${places.height} role="img" aria-label=${words.drawing}>
           ${recorded && html`<path class="mesh" d=${meshOf([...places.places.values()])} />`}
-          ${leader && frame.replicas.filter(to => to !== leader && (!recorded || hears(leader, to))).map(to => html`
+          ${leader && frame.replicas.filter(to => to !== leader && to.condition !== 'unknown' && (!recorded || hears(leader, to))).map(to => html`
             <${Link} key=${to.id} leader=${leader} to=${to} places=${places} />`)}
           ${frame.replicas.map(replica => html`
             <${Node} key=${replica.id} replica=${replica} places=${places} time=${still ? null : time - frame.time} />`)}
@@ -78,12 +78,12 @@ function Node({ replica, places, time }) {
   const first = up ? -radius - 27 : radius + 22;
   return html`
     <g class="node ${runs ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
-      <title>${replica.name}: ${detail}, ${words.term} ${replica.term}</title>
+      <title>${replica.name}: ${detail}, ${words.term} ${termOf(replica)}</title>
       <circle class="body" r=${radius} />
       ${runs && replica.timer && time !== null && html`<${TimerArc} timer=${replica.timer} passed=${time} radius=${radius + 5} />`}
-      ${!runs && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
+      ${!runs && replica.condition !== 'unknown' && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
       <text class="small" y=${-radius * 0.3}>${words.term}</text>
-      <text class="number" y=${radius * 0.42}>${replica.term}</text>
+      <text class="number" y=${radius * 0.42}>${termOf(replica)}</text>
       <text class="name halo" y=${first}>${name}</text>
       <text class="detail halo" y=${first + 16}>${detail}</text>
     </g>`;

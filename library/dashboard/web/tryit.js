@@ -1,28 +1,30 @@
-// A form to write, read and watch a key, with the equivalent etcdctl commands.
+// A form to write, read and watch a key, with the equivalent shell commands.
 
 import { html, useEffect, useRef, useState } from './preact.js';
 import { useWords } from './words.js';
 
 /** The number of responses to display. */
 const ANSWERS = 6;
+/** The interval at which a watched key is read. */
+const WATCH_EVERY = 300;
 
-export function TryIt({ endpoints, send }) {
+export function TryIt({ url, send }) {
   const words = useWords();
   const [key, setKey] = useState('greeting');
   const [value, setValue] = useState('hello');
   const [answers, setAnswers] = useState([]);
   const tell = text => setAnswers(old => [text, ...old].slice(0, ANSWERS));
-  const [watched, watch] = useWatch(tell, words);
+  const [watched, watch] = useWatch(send, tell, words);
   const put = async () => tell((await send({ action: 'put', key, value })).text);
   const get = async () => {
     const answer = await send({ action: 'get', key });
-    tell(answer.failed ? answer.text : words.got(key, answer.value, answer.revision));
+    tell(answer.failed ? answer.text : words.got(key, answer.value));
   };
-  const etcdctl = `etcdctl --endpoints=${endpoints.join(',')}`;
+  const curl = `curl ${quoted(`${url}/keys/${encodeURIComponent(key)}`)}`;
   const ways = [
-    ['put', words.put, put, `${etcdctl} put ${quoted(key)} ${quoted(value)}`],
-    ['get', words.get, get, `${etcdctl} get ${quoted(key)}`],
-    ['watch', watched === null ? words.watch : words.stop, () => watch(watched === null ? key : null), `${etcdctl} watch ${quoted(key)}`],
+    ['put', words.put, put, `${curl} --data-raw ${quoted(value)}`],
+    ['get', words.get, get, curl],
+    ['watch', watched === null ? words.watch : words.stop, () => watch(watched === null ? key : null), `watch ${curl} -s`],
   ];
   return html`
     <section class="tryit" aria-labelledby="tryit">
@@ -41,19 +43,22 @@ export function TryIt({ endpoints, send }) {
 }
 
 /** Watches one key at a time. Returns the key and its setter. */
-function useWatch(tell, words) {
+function useWatch(send, tell, words) {
   const [key, setKey] = useState(null);
   const now = useRef();
   now.current = { tell, words };
   useEffect(() => {
     if (key === null) return undefined;
     now.current.tell(now.current.words.watching(key));
-    const source = new EventSource(`watch?key=${encodeURIComponent(key)}`);
-    source.onmessage = ({ data }) => {
-      const { value, revision } = JSON.parse(data);
-      now.current.tell(now.current.words.got(key, value, revision));
+    let [watching, last] = [true, undefined];
+    const read = async () => {
+      const { failed, value } = await send({ action: 'get', key });
+      if (!watching) return;
+      if (!failed && value !== last) now.current.tell(now.current.words.got(key, last = value));
+      setTimeout(read, WATCH_EVERY);
     };
-    return () => source.close();
+    read();
+    return () => { watching = false; };
   }, [key]);
   return [key, setKey];
 }

@@ -54,8 +54,8 @@ const problemText = ({ replica, kind, behind, since }, words) =>
 /** Shows whether a majority remains after each number of failures, and highlights the current row. */
 export function Majority({ health }) {
   const words = useWords();
-  const { all, up, needed } = health;
-  if (!all) return null;
+  const { all, up, needed, unknown } = health;
+  if (!all || unknown) return null;
   const spare = all - needed;
   const rows = Array.from({ length: spare + 2 }, (_, down) => ({ down, left: all - down }));
   // The last row is also the current row if the number of failed replicas exceeds the number in

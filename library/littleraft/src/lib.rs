@@ -67,6 +67,7 @@
 //!
 //! # Related crates
 //!
+//! - `littleraft-dashboard`: a web dashboard for any replica.
 //! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
 //! - `littleraft-archive`: continuous archiving and point-in-time recovery.
 //! - `littleraft-sim`: a simulator that tests a state machine under injected faults.

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use littleraft::Replica;
 use littleraft::cluster::{Member, MemberChange, ReplicaId};
 use littleraft::config::Timing;
@@ -23,9 +24,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use super::dashboard;
 use super::report::Report;
+use super::target::Http;
 use crate::{
-    Acceptor, Port, REQUEST_TIMEOUT, ReplicaOptions, announce_port, bind, read_tokens, serve_http,
+    Acceptor, Metrics, Port, REQUEST_TIMEOUT, ReplicaOptions, announce_port, bind, read_tokens,
+    serve_http,
 };
 
 /// The name under which a replica announces its admin port.
@@ -51,6 +55,8 @@ pub struct AdminEndpoint {
     number: u16,
     tls: Acceptor,
     token_hashes: Vec<[u8; 32]>,
+    /// The client for the dashboards of the other members.
+    peers: Http,
 }
 
 impl AdminEndpoint {
@@ -79,17 +85,24 @@ impl AdminEndpoint {
             port: Port::new(listener)?,
             tls: tls.unwrap_or_default(),
             token_hashes: tokens.iter().map(hash).collect(),
+            peers: Http::new(&options.peer_tls, tokens.first().cloned()),
         }))
     }
 
-    /// Serves the shared commands and the app's own `routes` in the background.
-    pub fn serve<M: RawStateMachine>(self, replica: &Replica<M>, routes: Router) {
+    /// Serves the shared commands, the dashboard and the app's own `routes` in the background.
+    pub fn serve<M: RawStateMachine>(
+        self,
+        replica: &Replica<M>,
+        metrics: &Metrics,
+        routes: Router,
+    ) {
         let mut router = Router::new()
             .route("/status", get(status))
             .route("/members", get(current_status).post(change_members))
             .route("/leader", post(move_leader))
             .route("/timing", post(set_timing))
             .with_state(replica.clone())
+            .merge(dashboard::routes(replica, &metrics.recorder, self.peers))
             .merge(routes);
         if !self.token_hashes.is_empty() {
             router = router.layer(from_fn_with_state(self.token_hashes.into(), check_token));
@@ -164,14 +177,29 @@ async fn check_token(
     request: Request,
     next: Next,
 ) -> Response {
+    // A browser adds a saved password even to the requests of other websites, so only the
+    // read-only dashboard accepts one.
+    let is_dashboard = request.uri().path().starts_with(dashboard::PATH);
     let header = request.headers().get(AUTHORIZATION);
-    let given = header.and_then(|header| header.as_bytes().strip_prefix(b"Bearer "));
+    let header = header.map_or(&[][..], |header| header.as_bytes());
+    let password = basic_password(header).filter(|_| is_dashboard);
+    let given = header.strip_prefix(b"Bearer ").or(password.as_deref());
     let is_valid = |given: [u8; 32]| hashes.iter().any(|known| known.ct_eq(&given).into());
     if given.map(hash).is_some_and(is_valid) {
         return next.run(request).await;
     }
+    let challenge = is_dashboard.then_some([(WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")]);
     let reason = "missing or invalid admin token; check --admin-token-file";
-    (StatusCode::UNAUTHORIZED, reason).into_response()
+    (StatusCode::UNAUTHORIZED, challenge, reason).into_response()
+}
+
+/// Returns the password in a header for HTTP basic authentication. The user name is ignored.
+fn basic_password(header: &[u8]) -> Option<Vec<u8>> {
+    let credentials = BASE64_STANDARD
+        .decode(header.strip_prefix(b"Basic ")?)
+        .ok()?;
+    let colon = credentials.iter().position(|byte| *byte == b':')?;
+    Some(credentials[colon + 1..].to_vec())
 }
 
 async fn status<M: RawStateMachine>(State(replica): State<Replica<M>>) -> Json<Report> {

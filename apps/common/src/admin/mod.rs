@@ -1,6 +1,7 @@
 //! The administrative commands, which are the same in all apps. Except for `recover`, they send
 //! requests to a replica's admin endpoint.
 
+mod dashboard;
 mod endpoint;
 mod member;
 mod recover;

@@ -5,7 +5,7 @@ use std::iter::successors;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
@@ -51,10 +51,8 @@ impl Target {
     /// Returns an error if the token cannot be read, or no endpoint returns its status.
     pub async fn connect(&self) -> Result<AdminClient, Box<dyn Error>> {
         let tokens = self.admin_token_file.as_deref().map(read_tokens);
-        let http = Http {
-            client: Client::builder(TokioExecutor::new()).build(self.tls.connector()),
-            token: tokens.transpose()?.into_iter().flatten().next(),
-        };
+        let token = tokens.transpose()?.into_iter().flatten().next();
+        let http = Http::new(&self.tls, token);
         let (mut chosen, mut errors) = (None, Vec::new());
         for address in &self.endpoints {
             match http.status(address).await {
@@ -164,24 +162,41 @@ pub(super) enum RequestError {
     Lost(String),
 }
 
+/// An HTTP client with the credentials for admin ports.
 #[derive(Clone)]
-struct Http {
+pub(super) struct Http {
     client: Client<Connector, Body>,
     token: Option<String>,
 }
 
 impl Http {
+    pub(super) fn new(tls: &PeerTlsOptions, token: Option<String>) -> Self {
+        let client = Client::builder(TokioExecutor::new()).build(tls.connector());
+        Self { client, token }
+    }
+
     async fn status(&self, address: &str) -> Result<Report, RequestError> {
         with_timeout(STATUS_TIMEOUT, self.send(address, "/status", None)).await
     }
 
-    /// Sends a POST request if there is a `body`, and a GET request otherwise.
     async fn send<T: DeserializeOwned>(
         &self,
         address: &str,
         path: &str,
         body: Option<String>,
     ) -> Result<T, RequestError> {
+        let response = read(self.open(address, path, body).await?).await?;
+        serde_json::from_slice(&response).map_err(lost)
+    }
+
+    /// Sends a POST request if there is a `body`, and a GET request otherwise. Returns the body of
+    /// a successful response.
+    pub(super) async fn open(
+        &self,
+        address: &str,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<Body, RequestError> {
         // The connector adds TLS regardless of the scheme.
         let mut request = Request::get(format!("http://{address}{path}"));
         if let Some(token) = &self.token {
@@ -200,17 +215,21 @@ impl Http {
             }
             Err(error) => return Err(lost(error)),
         };
-        let status = response.status();
-        let body = to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX).await;
-        let body = body.map_err(lost)?;
-        let text = || String::from_utf8_lossy(&body).into_owned();
-        match status {
-            StatusCode::OK => serde_json::from_slice(&body).map_err(lost),
-            StatusCode::SERVICE_UNAVAILABLE => Err(RequestError::Unavailable(text())),
-            _ if body.is_empty() => Err(RequestError::Failed(status.to_string())),
-            _ => Err(RequestError::Failed(text())),
+        let (status, body) = (response.status(), Body::new(response.into_body()));
+        if status == StatusCode::OK {
+            return Ok(body);
         }
+        let text = String::from_utf8_lossy(&read(body).await?).into_owned();
+        Err(match status {
+            StatusCode::SERVICE_UNAVAILABLE => RequestError::Unavailable(text),
+            _ if text.is_empty() => RequestError::Failed(status.to_string()),
+            _ => RequestError::Failed(text),
+        })
     }
+}
+
+async fn read(body: Body) -> Result<Bytes, RequestError> {
+    to_bytes(body, RESPONSE_BYTES_MAX).await.map_err(lost)
 }
 
 async fn with_timeout<T>(

@@ -7,6 +7,5 @@
 
 pub mod client;
 pub mod demo;
-pub mod page;
 pub mod progress;
 pub mod times;

@@ -15,7 +15,7 @@ pub(super) struct PeerUrl {
 
 impl Api {
     /// Returns all members sorted by ID. A member that has never started has no name.
-    pub(super) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<Member> {
         self.listed(&self.node.status().members)
     }
 

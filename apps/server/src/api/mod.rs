@@ -56,6 +56,7 @@ use littleraft_api::group::witnesses_server::WitnessesServer;
 use littleraft_api::health::health_server::HealthServer;
 use littleraft_api::lock::lock_server::LockServer;
 use littleraft_archive::Archiver;
+use littleraft_dashboard::Recorder;
 use tokio::sync::Semaphore;
 
 use crate::command::MemberAttributes;
@@ -64,7 +65,6 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::store::{Reader, Store};
 use crate::traces::Traces;
-use crate::views::Views;
 use crate::watch::Hub;
 use crate::work::WorkQueues;
 pub use backup::BACKUPS_MAX;
@@ -80,7 +80,7 @@ pub struct Api {
     /// The request tracer, if tracing is enabled.
     pub traces: Option<Traces>,
     /// This member's state history, for dashboards.
-    pub views: Arc<Views>,
+    pub recorder: Recorder,
     /// The read handle of the store.
     pub reader: Reader,
     /// The archiver, if an archive is configured.
@@ -138,7 +138,6 @@ impl Api {
     /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> dispatch::Routers {
         let api = || Arc::clone(&self);
-        let views = views::ViewsService::new(&self.views, Some(self.reader.clone()));
         let services = services::Services::new(api())
             // The client port and the JSON gateway reject larger messages.
             .with(KvServer::from_arc(api()).max_decoding_message_size(self.max_message_bytes))
@@ -150,7 +149,7 @@ impl Api {
             .with(LockServer::new(lock::Locks(api())))
             .with(MaintenanceServer::from_arc(api()))
             .with(TimingServer::from_arc(api()))
-            .with(ViewsServer::new(views))
+            .with(ViewsServer::new(views::ViewsService::new(api())))
             .with(WatchServer::new(watch::Watches(api())))
             .with(WitnessesServer::from_arc(api()));
         http::add(services.into_handler(), self)

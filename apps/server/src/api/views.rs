@@ -1,41 +1,33 @@
-//! The Views service, which streams this member's state to dashboards. It is an extension of the
-//! etcd API.
+//! The Views service, which streams this member's state to the dashboards of other members. It is
+//! an extension of the etcd API.
 
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::{Stream, StreamExt, future, stream};
+use futures_util::{Stream, StreamExt, future};
 use littleraft_api::group::views_server;
 use littleraft_api::group::{View, WatchViewsRequest};
-use littleraft_dashboard::frame::Frame;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
+use super::Api;
 use crate::command::Auth;
 use crate::status::too_many_requests;
-use crate::store::Reader;
-use crate::views::Views;
 
 /// The maximum number of concurrent streams. Each stream begins by sending megabytes of history.
 const STREAMS_MAX: usize = 64;
 
 /// The Views service.
 pub struct ViewsService {
-    /// The source of the frames.
-    views: Arc<Views>,
-    /// The store, for checking the auth state. `None` on a witness.
-    reader: Option<Reader>,
+    api: Arc<Api>,
     streams: Arc<Semaphore>,
 }
 
 impl ViewsService {
-    /// Creates the service. A witness has no `reader`.
-    pub fn new(views: &Arc<Views>, reader: Option<Reader>) -> Self {
-        Self {
-            views: Arc::clone(views),
-            reader,
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-        }
+    /// Creates the service.
+    pub fn new(api: Arc<Api>) -> Self {
+        let streams = Arc::new(Semaphore::new(STREAMS_MAX));
+        Self { api, streams }
     }
 }
 
@@ -47,23 +39,17 @@ impl views_server::Views for ViewsService {
         &self,
         _request: Request<WatchViewsRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let place = Arc::clone(&self.streams).try_acquire_owned();
-        let place = place.map_err(|_| too_many_requests())?;
-        let start = self.views.start;
-        let (past, now) = self.views.watch();
-        let now = now.map(|frame| vec![frame]);
-        let views = stream::iter([past]).chain(now);
-        let views = views.map(move |frames| {
-            let _ = &place;
-            view(&frames, start)
+        let permit = Arc::clone(&self.streams).try_acquire_owned();
+        let permit = permit.map_err(|_| too_many_requests())?;
+        let reports = self.api.recorder.reports().into_data_stream();
+        let views = reports.map(move |data| {
+            let _held = &permit;
+            let data = data.map_err(|error| Status::internal(error.to_string()))?;
+            Ok(View { data })
         });
-        Ok(Response::new(match self.reader.clone() {
-            Some(reader) => {
-                let initial_version = AuthVersion::of(&reader.auth());
-                Box::pin(until_auth_changes(views, reader, initial_version))
-            }
-            None => Box::pin(views),
-        }))
+        let version = AuthVersion::of(&self.api.reader.auth());
+        let views = while_authorized(views, &self.api, version);
+        Ok(Response::new(Box::pin(views)))
     }
 }
 
@@ -78,19 +64,15 @@ impl AuthVersion {
     }
 }
 
-/// Ends a stream when the auth state differs from `initial_version`. Clients that are still authorized can
-/// then reconnect.
-pub fn until_auth_changes<S: Stream>(
+/// Ends a stream when the server stops, or the auth state differs from `version`. Clients that are
+/// still authorized can then reconnect.
+pub fn while_authorized<S: Stream>(
     stream: S,
-    reader: Reader,
-    initial_version: AuthVersion,
+    api: &Api,
+    version: AuthVersion,
 ) -> impl Stream<Item = S::Item> + use<S> {
-    stream.take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == initial_version))
-}
-
-fn view(frames: &[Arc<Frame>], start: u64) -> Result<View, Status> {
-    let frames = frames.iter().map(serde_json::to_string);
-    let frames = frames.collect::<Result<_, _>>();
-    let frames = frames.map_err(|error| Status::internal(error.to_string()))?;
-    Ok(View { frames, start })
+    let reader = api.reader.clone();
+    stream
+        .take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == version))
+        .take_until(Box::pin(api.endings.next(false)))
 }

@@ -14,15 +14,12 @@ use littleraft_api::etcdserverpb::{
     DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
     MoveLeaderResponse, ResponseHeader, SnapshotRequest, StatusRequest, StatusResponse,
 };
-use littleraft_api::group::views_server::ViewsServer;
 use tonic::{Request, Response, Status};
 
 use super::dispatch::Routers;
 use super::maintenance::common_status;
-use super::views::ViewsService;
 use super::{backup, http};
 use crate::metrics::Metrics;
-use crate::views::Views;
 
 /// Shared state of a witness's request handlers.
 pub struct Witness {
@@ -32,8 +29,6 @@ pub struct Witness {
     pub names: BTreeMap<ReplicaId, String>,
     /// The witness's metrics.
     pub metrics: Arc<Metrics>,
-    /// The witness's state history, for dashboards.
-    pub views: Arc<Views>,
 }
 
 #[tonic::async_trait]
@@ -108,10 +103,7 @@ impl Witness {
     /// Returns the routers for all services and HTTP endpoints.
     pub fn routers(self: Arc<Self>) -> Routers {
         let maintenance = MaintenanceServer::from_arc(Arc::clone(&self));
-        let views = ViewsServer::new(ViewsService::new(&self.views, None));
-        let router = Router::new()
-            .route_service("/etcdserverpb.Maintenance/Status", maintenance)
-            .route_service("/little_raft_group.Views/Watch", views);
+        let router = Router::new().route_service("/etcdserverpb.Maintenance/Status", maintenance);
         http::add_to_witness(router, self)
     }
 

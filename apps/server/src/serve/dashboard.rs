@@ -1,63 +1,104 @@
-//! The read-only dashboard, served on its own port.
+//! The read-only dashboard, served on its own port behind the server's authentication.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{Extension, Request, State};
+use axum::body::Body;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use futures_util::StreamExt;
+use futures_util::TryStreamExt;
+use futures_util::future::BoxFuture;
 use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
-use littleraft_cli::client::{Connection, TlsArgs};
-use littleraft_cli::page::{ClusterSubscription, follow};
-use littleraft_dashboard::handlers::{About, Mode, events, files};
-use tokio::sync::Semaphore;
+use littleraft::cluster::ReplicaId;
+use littleraft_cli::client::{Connection, TlsArgs, watch_views};
+use littleraft_dashboard::frame::Frame;
+use littleraft_dashboard::{Dashboard, Peers};
+use tokio::time::timeout;
 use tonic::Status;
 
 use crate::api::Api;
-use crate::api::views::{AuthVersion, until_auth_changes};
+use crate::api::views::{AuthVersion, while_authorized};
 use crate::config::Config;
 use crate::port::connections;
 
-/// The maximum number of concurrently open dashboards.
-const PAGES_MAX: usize = 64;
+/// The interval at which the lag of the archive is updated.
+const ARCHIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shared state of the dashboard handlers.
+/// The other members, whose state is read through the Views service on their client ports.
 #[derive(Clone)]
-struct DashboardState {
+struct Members {
     api: Arc<Api>,
-    connection: Arc<Connection>,
-    /// Connections to the members, shared by all open dashboards until the auth state changes.
-    group: Arc<Mutex<Option<(AuthVersion, Weak<ClusterSubscription>)>>>,
-    pages: Arc<Semaphore>,
+    connection: Connection,
+    /// The user who has logged in last, in whose name the members are read.
+    user: Arc<Mutex<Option<String>>>,
 }
 
 /// The dashboard user, if authentication is enabled, and the auth state at the time of the password
 /// check.
-#[derive(Clone)]
 struct User(Option<String>, AuthVersion);
 
 /// Returns the dashboard's router.
 pub fn router(api: &Arc<Api>, config: &Config) -> Router {
-    let about = About {
-        mode: Mode::Watch,
-        endpoints: config.client_urls.clone(),
-        max_replicas: 0,
-    };
-    let seen = DashboardState {
+    let members = Members {
         api: Arc::clone(api),
-        connection: Arc::new(connection(config)),
-        group: Arc::default(),
-        pages: Arc::new(Semaphore::new(PAGES_MAX)),
+        connection: connection(config),
+        user: Arc::default(),
     };
-    let frames = Router::new().route("/frames", get(frames));
-    frames
-        .with_state(seen.clone())
-        .merge(files(about))
-        .layer(from_fn_with_state(seen, require_user))
+    Dashboard::new()
+        // The port has already checked the host, against --host-whitelist.
+        .allow_hosts(["*"])
+        .custom_peers(members.clone())
+        .router(Some(&api.recorder))
+        .layer(from_fn_with_state(members, require_user))
+}
+
+/// Reports the lag of the archive to the dashboards, until the server stops.
+pub async fn show_archive_lag(api: Arc<Api>) {
+    while timeout(ARCHIVE_INTERVAL, api.endings.next(false))
+        .await
+        .is_err()
+    {
+        api.recorder
+            .set_archive_lag(api.archive_status().behind_since);
+    }
+}
+
+impl Peers for Members {
+    fn urls(&self) -> Vec<String> {
+        let members = self.api.members().into_iter();
+        let others = members.filter(|member| member.id != self.api.id.0);
+        let urls = others.map(|member| member.client_ur_ls.join(","));
+        urls.filter(|urls| !urls.is_empty()).collect()
+    }
+
+    fn open(&self, urls: &str) -> BoxFuture<'static, io::Result<Body>> {
+        let mut connection = self.connection.clone();
+        connection.endpoints = urls.split(',').map(str::to_owned).collect();
+        if let Some(user) = &*self.user.lock().unwrap_or_else(PoisonError::into_inner) {
+            // Send other members a token, never the password.
+            let token = self.api.tokens.make(&self.api.reader.auth(), user);
+            connection.credentials.token = token.ok();
+        }
+        Box::pin(async move {
+            let views = watch_views(&connection).await.map_err(io::Error::other)?;
+            Ok(Body::from_stream(views.map_ok(|view| view.data)))
+        })
+    }
+
+    fn adjust(&self, frame: &mut Frame) {
+        for member in self.api.members() {
+            let id = ReplicaId(member.id).to_string();
+            let replica = frame.replicas.iter_mut().find(|replica| replica.id == id);
+            if let Some(replica) = replica.filter(|_| !member.name.is_empty()) {
+                replica.name = member.name;
+            }
+        }
+    }
 }
 
 /// Returns client settings for connecting to the members with this server's certificate.
@@ -77,21 +118,24 @@ fn connection(config: &Config) -> Connection {
     connection
 }
 
-/// Requires a login for cluster data if authentication is enabled. Static assets are public.
-async fn require_user(
-    State(seen): State<DashboardState>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let shows_cluster = ["/", "/about", "/frames"].contains(&request.uri().path());
-    if !shows_cluster {
+/// Requires a login for everything except static files, if authentication is enabled.
+async fn require_user(State(members): State<Members>, request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    if [".js", ".css", ".svg"]
+        .iter()
+        .any(|extension| path.ends_with(extension))
+    {
         return next.run(request).await;
     }
+    let api = &members.api;
     let connection = connections::Connection::of(request.extensions());
-    match user(&seen.api, connection, request.headers()).await {
-        Ok(Some(user)) => {
-            request.extensions_mut().insert(user);
-            next.run(request).await
+    match user(api, connection, request.headers()).await {
+        Ok(Some(User(name, version))) => {
+            *members.user.lock().unwrap_or_else(PoisonError::into_inner) = name;
+            let response = next.run(request).await;
+            response.map(|body| {
+                Body::from_stream(while_authorized(body.into_data_stream(), api, version))
+            })
         }
         Ok(None) => {
             let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"Little Raft\"")];
@@ -125,54 +169,4 @@ async fn user(
         .log_in(connection, &auth, &name, given.password().to_owned())
         .await?;
     Ok(is_user.then_some(User(Some(name), auth_version)))
-}
-
-/// Streams the cluster state as a sequence of frames.
-async fn frames(State(seen): State<DashboardState>, Extension(user): Extension<User>) -> Response {
-    let Ok(page) = Arc::clone(&seen.pages).try_acquire_owned() else {
-        let text = format!("too many open dashboards (limit: {PAGES_MAX})\n");
-        return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
-    };
-    let auth_version = user.1;
-    let group = seen.group(user);
-    let frames = group.watch().await.map(move |frame| {
-        // Keep the member connections and the permit alive for the lifetime of the stream.
-        let _ = (&group, &page);
-        frame
-    });
-    let frames = until_auth_changes(frames, seen.api.reader.clone(), auth_version);
-    events(frames.take_until(Box::pin(seen.api.endings.next(false))))
-}
-
-impl DashboardState {
-    /// Returns the shared cluster subscription. If no subscription exists, starts a new one with
-    /// this user's permissions.
-    fn group(&self, User(user, auth_version): User) -> Arc<ClusterSubscription> {
-        let mut shared = self.group.lock().unwrap_or_else(PoisonError::into_inner);
-        let same_auth_version = shared.as_ref().filter(|(since, _)| *since == auth_version);
-        if let Some(group) = same_auth_version.and_then(|(_, group)| group.upgrade()) {
-            return group;
-        }
-        let group = Arc::new(self.follow(user));
-        *shared = Some((auth_version, Arc::downgrade(&group)));
-        group
-    }
-
-    /// Subscribes to the cluster with a user's permissions.
-    fn follow(&self, user: Option<String>) -> ClusterSubscription {
-        let (api, connection) = (Arc::clone(&self.api), Arc::clone(&self.connection));
-        let connect = move |endpoints| {
-            let mut connection = Connection {
-                endpoints,
-                ..Connection::clone(&connection)
-            };
-            if let Some(user) = &user {
-                // Send other members a token, never the password.
-                let token = api.tokens.make(&api.reader.auth(), user);
-                connection.credentials.token = token.ok();
-            }
-            connection
-        };
-        follow(self.connection.endpoints.clone(), connect, |_| {})
-    }
 }

@@ -28,6 +28,7 @@ use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use littleraft::{Builder, Replica};
+use littleraft_dashboard::Recorder;
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -49,7 +50,6 @@ use crate::port::listener::{Listener, listen};
 use crate::port::tls::Handshakes;
 use crate::store::{Reader, Store};
 use crate::traces::Traces;
-use crate::views::Views;
 use crate::watch::Hub;
 use announce::announce;
 pub use error::ServeError;
@@ -69,14 +69,14 @@ type Port = (Clients, PortServices);
 /// The consumers of the replica's events. Like the replica, they are kept across repairs.
 struct Monitoring {
     metrics: Arc<Metrics>,
-    views: Arc<Views>,
+    recorder: Recorder,
 }
 
 impl Monitoring {
     fn new(config: &Config) -> Self {
         Self {
             metrics: Metrics::new(config.id, config.has_extensive_metrics),
-            views: Views::new(config.id),
+            recorder: Recorder::default(),
         }
     }
 }
@@ -224,13 +224,7 @@ async fn serve_api(
         config.peer_addresses.clone(),
     );
     let announcing = tokio::spawn(announcing);
-    tokio::spawn({
-        let (api, stopping) = (Arc::clone(&api), closing.clone());
-        async move {
-            let status = || (api.node.status(), api.archive_status().behind_since);
-            api.views.run(status, stopping).await;
-        }
-    });
+    tokio::spawn(dashboard::show_archive_lag(Arc::clone(&api)));
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), closing);
         async move { api.endings.follow(&api.node, stopping).await }
@@ -286,7 +280,7 @@ async fn witness(
     let ports = open_ports(config).await?;
     check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, true)?;
-    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
+    let metrics = monitoring.metrics.clone();
     let replica = replica_builder(config, monitoring).start_witness()?;
     replica.started().await?;
     watcher.start(config, &replica)?;
@@ -296,12 +290,6 @@ async fn witness(
         replica,
         names: names.collect(),
         metrics,
-        views: Arc::clone(&views),
-    });
-    tokio::spawn({
-        let (witness, stopping) = (Arc::clone(&witness), stopping.clone());
-        let status = move || (witness.replica.status(), None);
-        async move { views.run(status, stopping).await }
     });
     tracing::info!(id = %config.id, "running as a witness, which votes but stores no data");
     let ended = witness_ended(config, &witness.replica);
@@ -342,7 +330,7 @@ fn api(
     reader: Reader,
     tokens: Tokens,
 ) -> Result<Api, ServeError> {
-    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
+    let metrics = monitoring.metrics.clone();
     let archiver = archive::start(config, replica)?;
     let hub = Arc::new(Hub::new(reader.clone(), config.progress_interval));
     tokio::spawn({
@@ -359,10 +347,9 @@ fn api(
             replica.clone(),
             config.max_request_bytes,
             Arc::clone(&metrics),
-            Arc::clone(&views),
         ),
         metrics,
-        views,
+        recorder: monitoring.recorder.clone(),
         traces: config.traces.as_ref().and_then(Traces::start),
         id: config.id,
         peer_tls: config.peer_tls.clone(),
@@ -393,13 +380,13 @@ fn request_timeout(config: &Config) -> Duration {
 }
 
 fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
-    let (metrics, views) = (monitoring.metrics.clone(), monitoring.views.clone());
+    let metrics = monitoring.metrics.clone();
     let initial_members = config.initial_members.iter();
     let witnesses = initial_members.clone().filter(|member| member.is_witness);
     // An initialized replica reads the other members from its log.
     let members = initial_members.filter(|member| !config.is_initialized || member.id == config.id);
     let members = members.map(|member| (member.id, &member.peer_address[..]));
-    let mut builder = Replica::builder(config.id);
+    let mut builder = monitoring.recorder.attach(Replica::builder(config.id));
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
@@ -454,10 +441,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
             options.retained_bytes = Some(RETAINED_BYTES);
             options.timeout = request_timeout(config);
         })
-        .observer(move |event| {
-            metrics.on_event(event);
-            views.on_event(event);
-        })
+        .observer(move |event| metrics.on_event(event))
 }
 
 fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {

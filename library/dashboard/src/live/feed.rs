@@ -1,91 +1,78 @@
-//! Broadcasts frames to subscribers.
+//! A broadcast channel with a history.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex};
 
 use futures_util::stream::{self, Stream};
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::frame::Frame;
+use super::lock;
 
-/// The maximum number of frames by which a subscriber can lag. A subscriber that lags further
-/// misses frames.
+/// The number of items by which a subscriber can lag before it misses some.
 const UNREAD_MAX: usize = 256;
 
-/// A broadcast channel for frames. Frames that contain events are retained for later subscribers.
-pub struct FrameFeed {
-    past: Mutex<VecDeque<Arc<Frame>>>,
-    past_max: usize,
-    now: broadcast::Sender<Arc<Frame>>,
+/// Broadcasts items, and retains some of them for later subscribers.
+pub struct Feed<T>(Mutex<Inner<T>>);
+
+struct Inner<T> {
+    history: VecDeque<Arc<T>>,
+    history_max: usize,
+    /// `None` once the feed is closed.
+    sender: Option<broadcast::Sender<Arc<T>>>,
 }
 
-impl FrameFeed {
-    /// Creates a channel that retains up to `past_max` frames.
-    pub fn with_history(past_max: usize) -> Self {
-        Self {
-            past: Mutex::default(),
-            past_max,
-            now: broadcast::channel(UNREAD_MAX).0,
-        }
+impl<T: Send + Sync + 'static> Feed<T> {
+    /// Creates a feed that retains up to `history_max` items.
+    pub fn new(history_max: usize) -> Self {
+        Self(Mutex::new(Inner {
+            history: VecDeque::new(),
+            history_max,
+            sender: Some(broadcast::channel(UNREAD_MAX).0),
+        }))
     }
 
-    /// Returns the number of subscribers.
-    pub fn watchers(&self) -> usize {
-        self.now.receiver_count()
+    pub fn has_subscribers(&self) -> bool {
+        let sender = &lock(&self.0).sender;
+        sender
+            .as_ref()
+            .is_some_and(|sender| sender.receiver_count() > 0)
     }
 
-    /// Publishes a frame to all subscribers.
-    pub fn publish(&self, frame: Frame) {
-        let frame = Arc::new(frame);
-        // Send while holding the lock, so that a new subscriber receives each frame exactly once.
-        let mut past = self.past();
-        if !frame.events.is_empty() {
-            if past.len() == self.past_max {
-                past.pop_front();
+    pub fn publish(&self, item: T, is_retained: bool) {
+        let item = Arc::new(item);
+        // Send while holding the lock, so that a new subscriber receives each item exactly once.
+        let mut inner = lock(&self.0);
+        if is_retained {
+            if inner.history.len() == inner.history_max {
+                inner.history.pop_front();
             }
-            past.push_back(Arc::clone(&frame));
+            inner.history.push_back(Arc::clone(&item));
         }
-        // There may be no subscribers.
-        let _ = self.now.send(frame);
+        if let Some(sender) = &inner.sender {
+            // There may be no subscribers.
+            let _ = sender.send(item);
+        }
     }
 
-    /// Returns the retained frames and a stream of future frames.
-    pub fn watch(
-        &self,
-    ) -> (
-        Vec<Arc<Frame>>,
-        impl Stream<Item = Arc<Frame>> + Send + use<>,
-    ) {
-        let past = self.past();
-        let now = self.now.subscribe();
-        let past = past.iter().cloned().collect();
-        let now = stream::unfold(now, |mut now| async {
+    /// Ends the streams of all current and future subscribers.
+    pub fn close(&self) {
+        lock(&self.0).sender = None;
+    }
+
+    /// Returns the retained items and a stream of future items.
+    pub fn subscribe(&self) -> (Vec<Arc<T>>, impl Stream<Item = Arc<T>> + Send + use<T>) {
+        let inner = lock(&self.0);
+        let receiver = inner.sender.as_ref().map(broadcast::Sender::subscribe);
+        let future = stream::unfold(receiver, |mut receiver| async {
             loop {
-                match now.recv().await {
-                    Ok(frame) => return Some((frame, now)),
-                    // It is safe to skip the missed frames, because each frame contains the full
-                    // state.
+                match receiver.as_mut()?.recv().await {
+                    Ok(item) => return Some((item, receiver)),
+                    // Each item contains the full state, so only some events are lost.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return None,
                 }
             }
         });
-        (past, now)
+        (inner.history.iter().cloned().collect(), future)
     }
-
-    fn past(&self) -> MutexGuard<'_, VecDeque<Arc<Frame>>> {
-        self.past.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Returns the current time as a frame timestamp. The result is strictly increasing, even if the
-/// system clock goes backwards.
-pub fn now() -> f64 {
-    static LAST: Mutex<f64> = Mutex::new(0.0);
-    let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let time = time.map_or(0.0, |time| time.as_secs_f64() * 1e3);
-    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
-    *last = time.max(*last + 0.001);
-    *last
 }

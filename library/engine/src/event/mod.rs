@@ -110,28 +110,29 @@ impl Repair {
 /// A user-supplied callback that receives events.
 pub type Listener = Arc<dyn Fn(&Event) + Send + Sync>;
 
-/// Logs a replica's events and passes them to its listener. It is shared by the replica's threads.
+/// Logs a replica's events and passes them to its listeners. The replica's threads share it.
 #[derive(Clone)]
 pub struct Observer {
     id: ReplicaId,
-    listener: Option<Listener>,
+    listeners: Arc<[Listener]>,
 }
 
 impl Observer {
     /// Creates the observer of replica `id`.
-    pub fn new(id: ReplicaId, listener: Option<Listener>) -> Self {
-        Self { id, listener }
+    pub fn new(id: ReplicaId, listeners: Vec<Listener>) -> Self {
+        let listeners = listeners.into();
+        Self { id, listeners }
     }
 
     /// Returns `true` if a listener is installed.
     pub fn has_listener(&self) -> bool {
-        self.listener.is_some()
+        !self.listeners.is_empty()
     }
 
-    /// Logs the event and passes it to the listener.
+    /// Logs the event and passes it to the listeners.
     pub fn emit(&self, event: &Event) {
         self.log(event);
-        if let Some(listener) = &self.listener {
+        for listener in self.listeners.iter() {
             // The panic has been logged, and there is no request to fail.
             drop(crate::callback::read_only("observer", || listener(event)));
         }

@@ -13,7 +13,7 @@ mod state_dir;
 use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use littleraft_core::message::InstallSnapshot;
 use littleraft_core::{Member, Message, ReplicaId, Timing};
@@ -24,7 +24,9 @@ use littleraft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
 use littleraft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use littleraft_net::Tls;
-use littleraft_node::{BootstrapCheck, ForeignPeers, RepairOptions, Repairer, SharedStatus};
+use littleraft_node::{
+    BootstrapCheck, ForeignPeers, RepairOptions, Repairer, SharedStatus, Status,
+};
 
 use self::driver::Driver;
 use self::state_dir::Layout;
@@ -91,7 +93,9 @@ pub struct Builder<M> {
     cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "testing")]
     partition: Partition,
-    listener: Option<Listener>,
+    listeners: Vec<Listener>,
+    /// Set at startup.
+    status: Arc<OnceLock<Weak<SharedStatus>>>,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -131,7 +135,8 @@ impl<M: RawStateMachine> Builder<M> {
             cluster: None,
             #[cfg(feature = "testing")]
             partition: Partition::default(),
-            listener: None,
+            listeners: Vec::new(),
+            status: Arc::default(),
             machine: PhantomData,
         }
     }
@@ -306,7 +311,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// frequent events are also logged.
     ///
     /// The listener runs on the replica's internal threads, possibly concurrently, so it must not
-    /// block. A panic is logged, and does not stop the replica.
+    /// block. A panic is logged, and does not stop the replica. Each call adds a listener.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -326,8 +331,16 @@ impl<M: RawStateMachine> Builder<M> {
     /// # }
     /// ```
     pub fn observer(mut self, listener: impl Fn(&Event) + Send + Sync + 'static) -> Self {
-        self.listener = Some(Arc::new(listener));
+        self.listeners.push(Arc::new(listener));
         self
+    }
+
+    /// Returns a function that reads the [status](Replica::status) of the replica that this builder
+    /// starts. Unlike a [`Replica`], it does not keep the replica running, so a monitoring tool can
+    /// hold it. It returns `None` before the start, and after the replica has been dropped.
+    pub fn status_reader(&self) -> impl Fn() -> Option<Status> + Send + Sync + use<M> {
+        let status = Arc::clone(&self.status);
+        move || Some(status.get()?.upgrade()?.get())
     }
 
     /// Starts the replica with an in-memory state machine.
@@ -426,9 +439,11 @@ impl<M: RawStateMachine> Builder<M> {
             #[cfg(feature = "testing")]
             partition: self.partition.clone(),
         };
-        let observer = Observer::new(self.id, self.listener.clone());
+        let observer = Observer::new(self.id, self.listeners.clone());
         let status = SharedStatus::new(self.id, self.timing, observer, self.repairer.is_some());
-        Arc::new(Runtime::new(status, settings))
+        let runtime = Runtime::new(status, settings);
+        self.status.get_or_init(|| Arc::downgrade(&runtime.status));
+        Arc::new(runtime)
     }
 
     /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are

@@ -471,7 +471,7 @@ mod tests {
     /// Returns the status of a newly started replica with the given applied index.
     fn shared(applied: u64) -> SharedStatus {
         let id = ReplicaId(1);
-        let shared = SharedStatus::new(id, Timing::default(), Observer::new(id, None), false);
+        let shared = SharedStatus::new(id, Timing::default(), Observer::new(id, Vec::new()), false);
         shared.lock().applier.applied = Arc::new(applied.into());
         shared
     }

@@ -175,7 +175,7 @@ impl<M: RawStateMachine<Response: Debug>, N: RawStateMachine> Host<N>
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn new_node(&self, id: u64, disk: &SimDisk) -> AnyNode<M> {
         let (bootstrap, repairer) = (self.plan_bootstrap(id), self.healing_on(id, disk));
-        let observer = Observer::new(ReplicaId(id), None);
+        let observer = Observer::new(ReplicaId(id), Vec::new());
         let status = SharedStatus::new(ReplicaId(id), self.timing, observer, repairer.is_some());
         let status = Arc::new(status);
         if self.hosts[&id].setup.is_witness {

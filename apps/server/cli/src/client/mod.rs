@@ -22,6 +22,7 @@ mod terminal;
 mod tls;
 mod txn_text;
 mod user_calls;
+mod views;
 mod watch_calls;
 
 use std::io::{self, Read};
@@ -48,6 +49,7 @@ pub use role_calls::{Keys, PermissionKind, RoleCommand};
 pub use tls::TlsArgs;
 pub use txn_text::parse as parse_txn;
 pub use user_calls::{AddArgs, PasswordSource, UserCommand};
+pub use views::watch_views;
 pub use watch_calls::WatchArgs;
 
 use endpoints::{Endpoints, Kind};

@@ -1,9 +1,8 @@
 //! Chinese translations of the events.
 
 use littleraft::cluster::{Member, Role};
-use littleraft::error::StopReason;
 use littleraft::status::{
-    Campaign, Event, IgnoreReason, RaftEvent, Repair, State, StepDown, VoteRejection,
+    Campaign, Event, IgnoreReason, RaftEvent, State, StepDown, VoteRejection,
 };
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
@@ -33,27 +32,9 @@ pub fn sentence(event: &Event) -> String {
         } => format!(
             "的状态机在索引 {applied} 之后已停滞 {duration:.1?}，正在把领导权移交给 {successor}"
         ),
-        Event::Repair(repair) => healing(repair),
-        Event::Warning(text) => format!("遇到了问题：{text}"),
         Event::Synced(time) => format!("用了 {time:.1?} 才把日志刷盘"),
-        Event::Stopped(reason) => format!("停止运行：{}", stopped(reason)),
         other => other.to_string(),
     }
-}
-
-fn healing(repair: &Repair) -> String {
-    let cause = &repair.cause;
-    let mut text = match repair.finished_at {
-        Some(ended) => {
-            let time = ended.duration_since(repair.started_at).unwrap_or_default();
-            format!("在 {time:.1?} 后恢复完整：{cause}")
-        }
-        None => format!("正在自我修复，并等待其他成员：{cause}"),
-    };
-    if let Some(folder) = repair.old_data.as_ref().filter(|path| path.exists()) {
-        text += &format!("；它的旧数据在 {}", folder.display());
-    }
-    text
 }
 
 fn member(member: &Member) -> String {
@@ -161,33 +142,5 @@ fn ignored(reason: IgnoreReason) -> &'static str {
         IgnoreReason::DistantTerm => {
             "它的任期超前了一百万次选举，这个副本正在逐步接近；如果这里没有发生过这样的事，就是有人在冒用它的名义发送消息"
         }
-    }
-}
-
-fn stopped(reason: &StopReason) -> String {
-    match reason {
-        StopReason::Requested => "应要求停止".to_owned(),
-        StopReason::Removed => "它得知自己被移出了组；如果并非如此，请重新启动它".to_owned(),
-        StopReason::RoleMismatch => {
-            "组把它记录为见证者，而它启动时带有状态机，或者正好相反：请把它移出组，挪开它的数据目录，再按应有的身份加入"
-                .to_owned()
-        }
-        StopReason::ClusterLostEntries { at } => format!(
-            "其他副本丢失了已经提交的条目：它们在 {} 处的条目不同。很可能其中一个是从数据目录的旧拷贝恢复的。\
-             这个副本可能有唯一完整的数据：请保留它的目录，停止其他副本，并从它恢复组。\
-             如果从旧拷贝恢复的正是这个副本，请改为挪开它的目录",
-            at
-        ),
-        StopReason::Storage(error) => format!("它的存储出错：{error}"),
-        StopReason::Corrupt(damage) | StopReason::CorruptState(damage) => format!("它的数据已损坏：{damage}"),
-        StopReason::StartFailed { error, .. } => format!("副本未能启动：{error}"),
-        StopReason::Machine(error) => format!("它的状态机出错：{error}"),
-        StopReason::Diverged { index } => format!(
-            "在索引 {index} 处，它的状态与多数副本的不同：成员是从不同时刻的拷贝恢复的，状态机不是确定性的，它的快照有遗漏，\
-             各副本运行的版本不同，或者内存损坏；这个副本可能有别处没有的条目，所以请先保存它的数据目录，再移出它，并加入一个新的副本"
-        ),
-        StopReason::Command { index, text } => format!("它的状态机在条目 {index} 处崩溃：{text}；请用修正后的程序重启，或者把集群恢复到这个条目之前"),
-        StopReason::Panic(text) => format!("程序崩溃：{text}"),
-        other => other.to_string(),
     }
 }

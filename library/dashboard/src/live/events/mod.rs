@@ -6,35 +6,58 @@ mod tests;
 
 use std::time::Duration;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::error::StopReason;
 use littleraft::status::{Event, RaftEvent, State, VoteRejection};
-use littleraft_dashboard::frame::{Kind, PageEvent, Text};
+
+use crate::frame::{Kind, PageEvent, Text};
 
 /// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat
 /// interval, which is the point at which slow syncs start to delay followers.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 
 /// Converts an event for the dashboard. Returns `None` for high-frequency events, without calling
-/// `time`.
-pub fn page_event(
-    time: impl FnOnce() -> f64,
-    replica: ReplicaId,
-    event: &Event,
-) -> Option<PageEvent> {
+/// `time`. The caller sets the replica.
+pub fn page_event(time: impl FnOnce() -> f64, event: &Event) -> Option<PageEvent> {
     let kind = kind(event)?;
     Some(PageEvent {
         time: time(),
-        replica: Some(replica.to_string()),
+        replica: None,
         kind,
         is_cause: matches!(
             event,
             Event::Raft(RaftEvent::ElectionStarted(_) | RaftEvent::SteppedDown(_))
         ),
-        text: Text {
+        text: without_error_text(event).unwrap_or_else(|| Text {
             en: event.to_string(),
             zh: chinese::sentence(event),
-        },
+        }),
     })
+}
+
+/// Describes the events that contain the text of an error, which may quote a command or the state.
+fn without_error_text(event: &Event) -> Option<Text> {
+    let (en, zh) = match event {
+        Event::Warning(_) => ("logged a warning", "记录了一条警告"),
+        Event::Repair(repair) if repair.finished_at.is_some() => {
+            ("has repaired its data", "已修复它的数据")
+        }
+        Event::Repair(_) => (
+            "is repairing lost or corrupt data; its log has the cause",
+            "正在修复丢失或损坏的数据，原因见它的运行日志",
+        ),
+        Event::Stopped(StopReason::Requested) => ("was stopped", "应要求停止运行"),
+        Event::Stopped(StopReason::Removed) => (
+            "has stopped, because it was removed",
+            "已被移出集群，停止运行",
+        ),
+        Event::Stopped(_) => (
+            "has stopped after a failure; its log has the cause",
+            "因故障停止运行，原因见它的运行日志",
+        ),
+        _ => return None,
+    };
+    let (en, zh) = (en.into(), zh.into());
+    Some(Text { en, zh })
 }
 
 fn kind(event: &Event) -> Option<Kind> {

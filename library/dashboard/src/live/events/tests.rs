@@ -1,9 +1,9 @@
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use littleraft::cluster::{Member, Membership, Role};
-use littleraft::error::StopReason;
+use littleraft::cluster::{Member, Membership, ReplicaId, Role};
 use littleraft::raw::LogId;
-use littleraft::status::{Campaign, IgnoreReason, StepDown};
+use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown};
 
 use super::*;
 
@@ -77,7 +77,7 @@ fn members() -> Membership {
 }
 
 fn all_events() -> Vec<Event> {
-    let text: Arc<str> = "error 28".into();
+    let text: Arc<str> = "secret".into();
     let reasons = [
         StopReason::Requested,
         StopReason::Removed,
@@ -100,7 +100,8 @@ fn all_events() -> Vec<Event> {
             duration: TIME,
             successor: OTHER,
         },
-        Event::Warning("cannot remove a file: error 2".to_owned()),
+        Event::Warning("secret".into()),
+        Event::Repair(Repair::new("secret".into(), SystemTime::UNIX_EPOCH)),
         Event::Synced(TIME),
     ];
     all.extend(of_the_algorithm().into_iter().map(Event::Raft));
@@ -123,11 +124,18 @@ fn figures(text: &str) -> Vec<&str> {
 #[test]
 fn translations_contain_the_same_numbers() {
     for event in all_events() {
-        let all_events = page_event(|| 1.5, ReplicaId(1), &event).expect("event should be shown");
-        assert_eq!(all_events.replica.as_deref(), Some("1"));
-        let Text { en, zh } = all_events.text;
+        let shown = page_event(|| 1.5, &event).expect("event should be shown");
+        let Text { en, zh } = shown.text;
         assert_eq!(figures(&en), figures(&zh), "{en}\n{zh}");
         assert!(zh.contains(|c| c > '\u{4e00}'), "{zh} is not Chinese");
+    }
+}
+
+#[test]
+fn error_texts_are_not_shown() {
+    for event in all_events() {
+        let shown = format!("{:?}", page_event(|| 0.0, &event));
+        assert!(!shown.contains("secret"), "{shown}");
     }
 }
 
@@ -145,6 +153,6 @@ fn high_frequency_events_are_hidden() {
         Event::Raft(RaftEvent::VoteRejected(OTHER, VoteRejection::MayNotVote)),
     ];
     for event in constant {
-        assert_eq!(page_event(|| 0.0, ReplicaId(1), &event), None, "{event}");
+        assert_eq!(page_event(|| 0.0, &event), None, "{event}");
     }
 }

@@ -1,0 +1,25 @@
+//! Timestamps and durations, in milliseconds.
+
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use super::lock;
+
+/// Returns the current time as the timestamp of a frame or an event, in milliseconds since the Unix
+/// epoch. The result is strictly increasing, even if the system clock goes backward.
+pub fn now() -> f64 {
+    static LAST: Mutex<f64> = Mutex::new(0.0);
+    let time = timestamp(SystemTime::now());
+    let mut last = lock(&LAST);
+    *last = time.max(*last + 0.001);
+    *last
+}
+
+pub fn timestamp(time: SystemTime) -> f64 {
+    let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
+    millis(since_epoch.unwrap_or_default())
+}
+
+pub fn millis(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
+}

@@ -1,0 +1,272 @@
+//! The state of the cluster, assembled from each member's latest report.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::sources::{Source, Update};
+use crate::frame::{Condition, Follower, Frame, MemberRole, PageEvent, Replica, State};
+use crate::live::report::Report;
+
+/// The time after which a report is outdated. Members report ten times per second.
+const SILENCE: Duration = Duration::from_millis(2500);
+
+#[derive(Default)]
+pub struct ClusterState {
+    /// The latest report of each replica, by ID.
+    latest: BTreeMap<String, Latest>,
+    /// The events since the last frame.
+    events: Vec<PageEvent>,
+    /// The cluster of this process's replica, or 0 if it is unknown.
+    own_cluster: u64,
+    has_own_replica_stopped: bool,
+}
+
+struct Latest {
+    report: Arc<Report>,
+    source: Source,
+    /// `None` once the connection has ended.
+    received_at: Option<Instant>,
+}
+
+impl Latest {
+    fn is_current(&self) -> bool {
+        self.received_at.is_some_and(|at| at.elapsed() < SILENCE)
+    }
+}
+
+impl ClusterState {
+    pub fn update(&mut self, (source, batch): Update) {
+        let Some(batch) = batch else {
+            self.has_own_replica_stopped |= source == Source::Own;
+            let affected = self.latest.values_mut();
+            for latest in affected.filter(|latest| latest.source == source) {
+                latest.received_at = None;
+            }
+            return;
+        };
+        for report in batch {
+            self.record(&source, report);
+        }
+    }
+
+    pub fn has_own_replica_stopped(&self) -> bool {
+        self.has_own_replica_stopped
+    }
+
+    fn record(&mut self, source: &Source, report: Arc<Report>) {
+        if *source == Source::Own {
+            self.own_cluster = report.cluster;
+        }
+        // A wrong URL must not mix the replicas of two clusters, whose IDs may be the same.
+        let clusters = [self.own_cluster, report.cluster];
+        let is_foreign = !clusters.contains(&0) && clusters[0] != clusters[1];
+        let is_repeated = self.latest.get(&report.replica.id).is_some_and(|latest| {
+            latest.report.run == report.run && latest.report.micros >= report.micros
+        });
+        if is_foreign || is_repeated {
+            return;
+        }
+        self.events.extend(report.events.iter().cloned());
+        let latest = Latest {
+            source: source.clone(),
+            received_at: Some(Instant::now()),
+            report,
+        };
+        self.latest.insert(latest.report.replica.id.clone(), latest);
+    }
+
+    /// Returns a frame with all members, and with the other replicas that still report.
+    pub fn frame(&mut self, time: f64, has_peers: bool) -> Frame {
+        let newest = (self.latest.values())
+            .max_by_key(|latest| (latest.is_current(), latest.report.members_version));
+        let no_members = BTreeMap::new();
+        let members = newest.map_or(&no_members, |newest| &newest.report.members);
+        let reporting = self.reporting().map(|replica| &replica.id);
+        let ids: BTreeSet<&String> = members.keys().chain(reporting).collect();
+        let replicas = ids.into_iter().map(|id| Replica {
+            id: id.clone(),
+            name: id.clone(),
+            part: members.get(id).copied().unwrap_or(MemberRole::None),
+            ..self.replica(id, has_peers)
+        });
+        Frame {
+            time,
+            replicas: replicas.collect(),
+            messages: Vec::new(),
+            events: std::mem::take(&mut self.events),
+        }
+    }
+
+    fn reporting(&self) -> impl Iterator<Item = &Replica> {
+        let current = self.latest.values().filter(|latest| latest.is_current());
+        current.map(|latest| &latest.report.replica)
+    }
+
+    /// Returns the best available description of a replica.
+    fn replica(&self, id: &str, has_peers: bool) -> Replica {
+        let latest = self.latest.get(id);
+        if let Some(latest) = latest.filter(|latest| latest.is_current()) {
+            return latest.report.replica.clone();
+        }
+        if let Some(inferred) = self.infer_follower(id).or_else(|| self.infer_leader(id)) {
+            return inferred;
+        }
+        // A follower has no contact with the other followers, so it cannot report them as silent.
+        let has_leader = self.reporting().any(|other| other.state == State::Leader);
+        let condition = if has_peers || has_leader {
+            Condition::Silent
+        } else {
+            Condition::Unknown
+        };
+        let last_known = latest.map(|latest| latest.report.replica.clone());
+        Replica {
+            condition,
+            is_inferred: last_known.is_none(),
+            ..last_known.unwrap_or_default()
+        }
+    }
+
+    /// Describes a replica that responds to a leader.
+    fn infer_follower(&self, id: &str) -> Option<Replica> {
+        let is_its_leader = |other: &&Replica| other.followers.iter().any(|one| one.id == id);
+        let leader = self.reporting().find(is_its_leader)?;
+        Some(Replica {
+            term: leader.term,
+            leader: Some(leader.id.clone()),
+            is_inferred: true,
+            ..Replica::default()
+        })
+    }
+
+    /// Describes a replica from which a follower receives heartbeats.
+    fn infer_leader(&self, id: &str) -> Option<Replica> {
+        let follows = |other: &&Replica| {
+            let is_in_contact = other
+                .timer
+                .is_some_and(|timer| timer.elapsed < timer.timeout);
+            is_in_contact && other.leader.as_deref() == Some(id)
+        };
+        let followers = self.reporting().filter(follows).map(|follower| Follower {
+            id: follower.id.clone(),
+            flushed: follower.log.flushed,
+            ..Follower::default()
+        });
+        Some(Replica {
+            state: State::Leader,
+            term: self.reporting().find(follows)?.term,
+            leader: Some(id.into()),
+            followers: followers.collect(),
+            is_inferred: true,
+            ..Replica::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frame::Condition::{Runs, Silent, Unknown};
+    use crate::frame::Timer;
+
+    /// Returns a report with one event, from a member of the cluster 1, 2 and 3.
+    fn report(id: &str, run: u64, micros: u64) -> Report {
+        let voter = |id: &str| (id.to_owned(), MemberRole::Voter);
+        let mut report = Report {
+            run,
+            micros,
+            cluster: 7,
+            members: ["1", "2", "3"].map(voter).into(),
+            events: vec![PageEvent::default()],
+            ..Report::default()
+        };
+        report.replica.id = id.into();
+        report
+    }
+
+    fn own(report: Report) -> Update {
+        (Source::Own, Some(vec![report.into()]))
+    }
+
+    fn peer(report: Option<Report>) -> Update {
+        (
+            Source::Peer("url".into()),
+            report.map(|one| vec![one.into()]),
+        )
+    }
+
+    fn conditions(frame: &Frame) -> Vec<Condition> {
+        let replicas = frame.replicas.iter();
+        replicas.map(|replica| replica.condition).collect()
+    }
+
+    #[test]
+    fn repeated_reports_are_ignored() {
+        let mut cluster = ClusterState::default();
+        let mut events_after = |run, micros| {
+            cluster.update(peer(Some(report("1", run, micros))));
+            cluster.frame(0.0, true).events.len()
+        };
+        assert_eq!([events_after(7, 10), events_after(7, 20)], [1, 1]);
+        // After a reconnect, the member sends its history again.
+        assert_eq!([events_after(7, 10), events_after(7, 20)], [0, 0]);
+        // After a restart, the member's clock has gone backward.
+        assert_eq!(events_after(8, 5), 1);
+    }
+
+    #[test]
+    fn disconnected_peer_is_silent() {
+        let mut cluster = ClusterState::default();
+        cluster.update(own(report("1", 1, 1)));
+        cluster.update(peer(Some(report("2", 1, 1))));
+        assert_eq!(conditions(&cluster.frame(0.0, true)), [Runs, Runs, Silent]);
+        cluster.update(peer(None));
+        assert_eq!(
+            conditions(&cluster.frame(0.0, true)),
+            [Runs, Silent, Silent]
+        );
+    }
+
+    #[test]
+    fn replica_of_another_cluster_is_ignored() {
+        let mut cluster = ClusterState::default();
+        cluster.update(own(report("1", 1, 1)));
+        let mut foreign = report("2", 1, 2);
+        foreign.cluster = 8;
+        cluster.update(peer(Some(foreign)));
+        assert_eq!(
+            conditions(&cluster.frame(0.0, true)),
+            [Runs, Silent, Silent]
+        );
+    }
+
+    #[test]
+    fn leader_without_peers_shows_which_followers_respond() {
+        let mut leader = report("1", 1, 1);
+        leader.replica.state = State::Leader;
+        leader.replica.followers.push(Follower {
+            id: "3".into(),
+            ..Follower::default()
+        });
+        let mut cluster = ClusterState::default();
+        cluster.update(own(leader));
+        assert_eq!(conditions(&cluster.frame(0.0, false)), [Runs, Silent, Runs]);
+    }
+
+    #[test]
+    fn follower_without_peers_knows_only_its_leader() {
+        let mut cluster = ClusterState::default();
+        for (elapsed, leader) in [(50, Runs), (500, Unknown)] {
+            let mut follower = report("1", 1, elapsed);
+            follower.replica.leader = Some("2".into());
+            follower.replica.timer = Some(Timer {
+                elapsed: elapsed as f64,
+                timeout: 400.0,
+            });
+            cluster.update(own(follower));
+            let frame = cluster.frame(0.0, false);
+            assert_eq!(conditions(&frame), [Runs, leader, Unknown]);
+            assert_eq!(frame.replicas[1].state == State::Leader, leader == Runs);
+        }
+    }
+}

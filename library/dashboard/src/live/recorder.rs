@@ -1,0 +1,170 @@
+//! Records the status and the events of one replica.
+//!
+//! The replica's threads only queue events. A separate thread samples the status after each event,
+//! and ten times per second while a dashboard is open.
+
+use std::convert::Infallible;
+use std::mem::take;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use axum::body::Body;
+use futures_util::{Stream, StreamExt, stream};
+use littleraft::Builder;
+use littleraft::cluster::ReplicaId;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::{Event, Status};
+use tokio::sync::watch;
+
+use super::clock::{now, timestamp};
+use super::events::page_event;
+use super::feed::Feed;
+use super::lock;
+use super::report::{Report, now_micros};
+use super::throughput::Throughput;
+use crate::frame::PageEvent;
+
+/// The number of reports with events that are retained for new subscribers.
+const HISTORY_MAX: usize = 1000;
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The limits of the queues between two samples.
+const EVENTS_MAX: usize = 100;
+const SYNCS_MAX: usize = 4096;
+
+/// The recent history of one replica. Clones share it.
+///
+/// [`Dashboard::serve`](crate::Dashboard::serve) and [`attach`](crate::Dashboard::attach) create
+/// their own recorder. Use this type directly to create the [router](crate::Dashboard::router)
+/// after the replica has started.
+#[derive(Clone)]
+pub struct Recorder(Arc<Shared>);
+
+struct Shared {
+    reports: Feed<Report>,
+    queued: Mutex<Queued>,
+    archive_behind_since: Mutex<Option<SystemTime>>,
+    is_stopped: watch::Sender<bool>,
+}
+
+/// The observations since the last sample.
+#[derive(Default)]
+struct Queued {
+    events: Vec<PageEvent>,
+    syncs: Vec<Duration>,
+}
+
+impl Default for Recorder {
+    fn default() -> Self {
+        Self(Arc::new(Shared {
+            reports: Feed::new(HISTORY_MAX),
+            queued: Mutex::default(),
+            archive_behind_since: Mutex::default(),
+            is_stopped: watch::Sender::new(false),
+        }))
+    }
+}
+
+impl Recorder {
+    /// Records the replica that `builder` starts, until it stops. Call this once per recorder.
+    ///
+    /// # Panics
+    /// Panics if a thread cannot be created.
+    pub fn attach<M: RawStateMachine>(&self, builder: Builder<M>) -> Builder<M> {
+        let (waker, wakeups) = sync_channel(1);
+        let (shared, status) = (Arc::clone(&self.0), builder.status_reader());
+        thread::spawn(move || {
+            shared.sample_until_stopped(status, &wakeups);
+            shared.reports.close();
+            shared.is_stopped.send_replace(true);
+        });
+        let shared = Arc::clone(&self.0);
+        builder.observer(move |event| {
+            if shared.queue(event) {
+                // If the channel is full, a wakeup is already pending.
+                let _ = waker.try_send(());
+            }
+        })
+    }
+
+    /// Shows that the replica's archive has been lagging since the given time, or is up to date.
+    pub fn set_archive_lag(&self, behind_since: Option<SystemTime>) {
+        *lock(&self.0.archive_behind_since) = behind_since;
+    }
+
+    /// Returns the body of the `reports` endpoint, which [`Peers::open`](crate::Peers::open) reads
+    /// on other members. It ends when the replica stops.
+    pub fn reports(&self) -> Body {
+        Body::from_stream(self.batches().map(|batch| {
+            let mut line = serde_json::to_vec(&batch).expect("reports should serialize to JSON");
+            line.push(b'\n');
+            Ok::<_, Infallible>(line)
+        }))
+    }
+
+    /// Returns the history as one batch, followed by a batch for each new report.
+    pub(super) fn batches(&self) -> impl Stream<Item = Vec<Arc<Report>>> + Send + use<> {
+        let (history, future) = self.0.reports.subscribe();
+        stream::iter([history]).chain(future.map(|report| vec![report]))
+    }
+
+    /// Waits until the replica has stopped, or its builder was dropped.
+    pub(super) async fn stopped(&self) {
+        drop(
+            self.0
+                .is_stopped
+                .subscribe()
+                .wait_for(|stopped| *stopped)
+                .await,
+        );
+    }
+}
+
+impl Shared {
+    /// Queues an event, and returns whether it appears in the timeline.
+    fn queue(&self, event: &Event) -> bool {
+        if let Event::Synced(latency) = event {
+            push_bounded(&mut lock(&self.queued).syncs, *latency, SYNCS_MAX);
+        }
+        let Some(event) = page_event(now, event) else {
+            return false;
+        };
+        push_bounded(&mut lock(&self.queued).events, event, EVENTS_MAX);
+        true
+    }
+
+    /// `wakeups` disconnects when the builder or the replica drops its observer.
+    fn sample_until_stopped(&self, status: impl Fn() -> Option<Status>, wakeups: &Receiver<()>) {
+        let (run, mut throughput) = (now_micros(), Throughput::default());
+        while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+            let Some(status) = status() else { continue };
+            let Queued { events, syncs } = take(&mut *lock(&self.queued));
+            let figures = throughput.update(status.committed, syncs);
+            let has_events = !events.is_empty();
+            if has_events || self.reports.has_subscribers() {
+                let mut report = Report::new(run, &status, with_replica(events, status.id));
+                report.replica.figures = figures;
+                report.replica.archive_behind_since =
+                    lock(&self.archive_behind_since).map(timestamp);
+                self.reports.publish(report, has_events);
+            }
+            if status.stopped.is_some() {
+                return;
+            }
+        }
+    }
+}
+
+fn with_replica(mut events: Vec<PageEvent>, id: ReplicaId) -> Vec<PageEvent> {
+    for event in &mut events {
+        event.replica = Some(id.to_string());
+    }
+    events
+}
+
+fn push_bounded<T>(queue: &mut Vec<T>, item: T, limit: usize) {
+    if queue.len() < limit {
+        queue.push(item);
+    }
+}

@@ -1,0 +1,200 @@
+//! The dashboard of real replicas, as a browser reads it.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use littleraft::cluster::MemoryCluster;
+use littleraft::{Builder, Context, Replica, StateMachine};
+use littleraft_dashboard::Dashboard;
+use littleraft_dashboard::frame::{Condition, Frame, State};
+use tempfile::TempDir;
+
+/// A timeout that only detects a hang.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A state machine that panics with its command.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Fragile;
+
+impl StateMachine for Fragile {
+    type Command = String;
+    type Response = ();
+
+    fn apply(&mut self, command: String, _: &Context) {
+        panic!("cannot apply {command}");
+    }
+}
+
+struct Cluster {
+    size: u64,
+    transport: MemoryCluster,
+    dir: TempDir,
+}
+
+impl Cluster {
+    fn new(size: u64) -> Self {
+        Self {
+            size,
+            transport: MemoryCluster::new(),
+            dir: TempDir::new().unwrap(),
+        }
+    }
+
+    fn builder(&self, id: u64) -> Builder<Fragile> {
+        Replica::builder(id)
+            .members((1..=self.size).map(|id| (id, id)))
+            .cluster(self.transport.link(id))
+            .data_dir(self.dir.path().join(id.to_string()))
+    }
+
+    fn serve(&self, id: u64, dashboard: Dashboard, address: SocketAddr) -> Replica<Fragile> {
+        let builder = dashboard.serve(self.builder(id), address).unwrap();
+        builder.start(Fragile::default).unwrap()
+    }
+}
+
+/// Returns addresses below the ephemeral range, so that outgoing connections cannot take them.
+fn free_addresses<const N: usize>() -> [SocketAddr; N] {
+    static PORTS: Mutex<std::ops::Range<u16>> = Mutex::new(0..100);
+    let first = 20_000 + (std::process::id() % 100) as u16 * 100;
+    let mut offsets = PORTS.lock().unwrap();
+    let addresses = offsets
+        .by_ref()
+        .map(|offset| ([127, 0, 0, 1], first + offset).into());
+    let mut free = addresses.filter(|address: &SocketAddr| TcpListener::bind(address).is_ok());
+    [(); N].map(|()| free.next().unwrap())
+}
+
+/// Returns the status code and the remaining lines. HTTP/1.0 avoids chunked encoding.
+fn get(address: SocketAddr, path: &str, host: &str) -> (u16, impl Iterator<Item = String> + use<>) {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
+    stream.write_all(request.as_bytes()).unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let mut lines = lines.inspect(move |line| assert!(Instant::now() < deadline, "{line}"));
+    let status = lines.next().unwrap();
+    (status.split(' ').nth(1).unwrap().parse().unwrap(), lines)
+}
+
+fn frames(address: SocketAddr, path: &str) -> impl Iterator<Item = Frame> + use<> {
+    let (status, lines) = get(address, path, "localhost");
+    assert_eq!(status, 200);
+    lines.filter_map(|line| Some(serde_json::from_str(line.strip_prefix("data: ")?).unwrap()))
+}
+
+fn until(goal: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {goal}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn dashboards_of_peers_are_merged() {
+    let cluster = Cluster::new(3);
+    let addresses = free_addresses::<3>();
+    let urls = addresses.map(|address| format!("http://{address}"));
+    let start = |id| {
+        cluster.serve(
+            id,
+            Dashboard::new().peers(&urls),
+            addresses[id as usize - 1],
+        )
+    };
+    let replicas = [1, 2, 3].map(start);
+    let mut frames = frames(addresses[0], "/frames");
+    let reporting = |frame: Frame| {
+        let replicas = frame.replicas.into_iter();
+        Vec::from_iter(replicas.map(|one| one.condition == Condition::Runs && !one.is_inferred))
+    };
+    assert!(frames.any(|frame| reporting(frame) == [true; 3]));
+    replicas[2].stop().wait().unwrap();
+    assert!(frames.any(|frame| reporting(frame) == [true, true, false]));
+}
+
+#[test]
+fn other_observers_are_kept() {
+    let cluster = Cluster::new(1);
+    let [address] = free_addresses();
+    let [before, after] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+    let observe = |builder: Builder<Fragile>, flag: &Arc<AtomicBool>| {
+        let flag = Arc::clone(flag);
+        builder.observer(move |_| flag.store(true, Ordering::Relaxed))
+    };
+    let builder = Dashboard::new().serve(observe(cluster.builder(1), &before), address);
+    let _replica = observe(builder.unwrap(), &after)
+        .start(Fragile::default)
+        .unwrap();
+    assert!(frames(address, "/frames").any(|frame| !frame.events.is_empty()));
+    let both = || before.load(Ordering::Relaxed) && after.load(Ordering::Relaxed);
+    until("both observers to be called", both);
+}
+
+#[test]
+fn dashboard_ends_with_its_replica() {
+    let cluster = Cluster::new(1);
+    let [address] = free_addresses();
+    let replica = cluster.serve(1, Dashboard::new(), address);
+    let mut frames = frames(address, "/frames");
+    assert!(frames.next().is_some());
+    drop(replica);
+    frames.for_each(drop);
+    until("the port to close", || TcpStream::connect(address).is_err());
+}
+
+#[test]
+fn unknown_hosts_are_rejected_and_streams_are_limited() {
+    let cluster = Cluster::new(1);
+    let [address] = free_addresses();
+    let _replica = cluster.serve(
+        1,
+        Dashboard::new().peers(["http://peer.invalid:1"]),
+        address,
+    );
+    for path in ["/", "/about", "/frames", "/reports"] {
+        assert_eq!(get(address, path, "evil.example").0, 403, "{path}");
+    }
+    assert_eq!(get(address, "/", "peer.invalid").0, 200);
+    for path in ["/frames", "/reports"] {
+        let streams = Vec::from_iter((0..70).map(|_| get(address, path, "localhost")));
+        let open = streams.iter().filter(|(status, _)| *status == 200);
+        assert_eq!(open.count(), 64, "{path}");
+        drop(streams);
+        until("a free stream", || get(address, path, "localhost").0 == 200);
+    }
+}
+
+#[test]
+fn nested_router_shows_a_failure_without_its_data() {
+    let cluster = Cluster::new(1);
+    let (builder, dashboard) = Dashboard::new().attach(cluster.builder(1));
+    let replica = builder.start(Fragile::default).unwrap();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().unwrap();
+    let listener = runtime
+        .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
+        .unwrap();
+    let address = listener.local_addr().unwrap();
+    let routes = Router::new().nest("/raft", dashboard);
+    std::thread::spawn(move || runtime.block_on(async { axum::serve(listener, routes).await }));
+
+    let (status, mut lines) = get(address, "/raft", "localhost");
+    assert!(status == 307 && lines.any(|line| line == "location: ./raft/index.html"));
+    assert_eq!(get(address, "/raft/index.html", "localhost").0, 200);
+
+    let mut frames = frames(address, "/raft/frames");
+    assert!(frames.any(|frame| frame.replicas.iter().any(|one| one.state == State::Leader)));
+    replica.propose("a secret".into()).wait().unwrap_err();
+    let rest = format!("{:?}", Vec::from_iter(frames));
+    assert!(
+        rest.contains("stopped after a failure") && !rest.contains("secret"),
+        "{rest}"
+    );
+}

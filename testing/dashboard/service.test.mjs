@@ -1,0 +1,59 @@
+// The dashboard of the service example, which stands for a user's own state machine.
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { openBrowser } from './browser.mjs';
+
+const program = join(import.meta.dirname, '../../target/debug/examples/service');
+let browser;
+before(async () => { browser = await openBrowser(); });
+after(() => browser.close());
+
+/** Starts a replica, and resolves once its ports are open. */
+async function start(id, cwd) {
+  const child = spawn(program, [id], { cwd, stdio: ['ignore', 'pipe', 'inherit'] });
+  const ended = once(child, 'exit');
+  await new Promise((resolve, reject) => {
+    child.stdout.on('data', data => String(data).includes('serves http://') && resolve());
+    ended.then(() => reject(new Error(`replica ${id} has exited`)));
+  });
+  return { kill: () => { child.kill('SIGKILL'); return ended; } };
+}
+
+test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async () => {
+  const dir = mkdtempSync(join(tmpdir(), 'little-raft-service-'));
+  const replicas = new Map();
+  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
+  const errors = [];
+  page.on('pageerror', error => errors.push(error));
+  try {
+    for (const id of ['1', '2', '3']) replicas.set(id, await start(id, dir));
+    await page.goto('http://127.0.0.1:9001');
+    await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
+    // A replica's log is shown only if its own dashboard has reported it.
+    await page.locator('td.log .strip').nth(2).waitFor();
+    assert.equal(await page.getByRole('button', { name: /^Kill/ }).count(), 0);
+
+    const body = JSON.stringify({ Register: { name: 'a-secret', address: '127.0.0.1:8001', ttl_secs: 3600 } });
+    const register = () => fetch('http://127.0.0.1:8001', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
+    while (!(await register()).ok);
+
+    const leader = await page.locator('tr.leader th').innerText();
+    await page.goto(`http://127.0.0.1:${9001 + (leader % 3)}`);
+    await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
+    await replicas.get(leader).kill();
+    await page.getByRole('heading', { name: '1 of 3 is unreachable: writes continue' }).waitFor();
+    await page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` }).getByText('started an election').first().waitFor();
+    assert.doesNotMatch(await page.content(), /a-secret/);
+    assert.deepEqual(errors, []);
+  } finally {
+    await page.close();
+    await Promise.all([...replicas.values()].map(replica => replica.kill()));
+    rmSync(dir, { recursive: true, force: true });
+  }
+});
