@@ -9,7 +9,6 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use littleraft_cli::client::{self, ClientCommand, ClientError, Connection};
-use littleraft_cli::demo::{self, DemoArgs, DemoError};
 use littleraft_server::backup::{self, ArchiveCommand, SnapshotCommand, SnapshotError};
 use littleraft_server::config::{ServeArgs, environment, go_flags};
 use littleraft_server::recover::{self, RecoverArgs, RecoverError};
@@ -40,8 +39,6 @@ enum Command {
     /// Recover from permanent quorum loss by making a stopped member the only member of a new
     /// cluster.
     Recover(RecoverArgs),
-    /// Run a three-member demo cluster that shows elections, writes, reads, failover and restarts.
-    Demo(DemoArgs),
     #[command(flatten)]
     Client(ClientCommand),
     /// Save, verify and restore backups of the store.
@@ -70,7 +67,6 @@ fn main() -> ExitCode {
     match line.command {
         Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
         Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
-        Command::Demo(args) => end(demo::run(&args), DemoError::exit_code),
         Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
         Command::Snapshot(command) => {
             end(backup::run(connection, command), SnapshotError::exit_code)
@@ -114,7 +110,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let hidden: Vec<clap::Arg> = shared.map(|arg| arg.clone().hide(true)).collect();
     let hide =
         |command: clap::Command, name| command.mut_subcommand(name, |own| own.args(hidden.clone()));
-    let apart = ["serve", "recover", "demo", "completion", "manual"];
+    let apart = ["serve", "recover", "completion", "manual"];
     let command = apart.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {

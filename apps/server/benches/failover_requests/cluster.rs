@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::StatusResponse;
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use littleraft_launcher::{Addresses, Product, Server};
 
 use crate::relay::Relays;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::client::{Client, Outcome};
+use littleraft_launcher::client::{Client, Outcome};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 

@@ -1,8 +1,10 @@
 //! Starts Little Raft and etcd servers as child processes, for tests and benchmarks.
 //!
 //! [`Server`] starts a member of a cluster. For TLS, a wrapper such as `strace`, or other special
-//! cases, pass the flags from [`MemberFlags`] to a [`Process`]. All functions panic on failure.
+//! cases, pass the flags from [`MemberFlags`] to a [`Process`]. These types panic on failure.
+//! [`client`] sends requests to a member, and returns their errors.
 
+pub mod client;
 mod process;
 mod resources;
 mod server;

@@ -8,7 +8,6 @@ use clap::{Args, ValueEnum};
 use littleraft::cluster::ReplicaId;
 use littleraft::config::{RepairOptions, Tls};
 use littleraft::storage::Identity;
-use littleraft::testing::Partition;
 use littleraft_archive::args::WriteArgs;
 use littleraft_archive::{Archive, Settings};
 use littleraft_cli::times::seconds;
@@ -355,8 +354,6 @@ pub struct Config {
     pub bcrypt_cost: u32,
     /// The interval between progress notifications for idle watches.
     pub progress_interval: Duration,
-    /// A simulated network partition that the parent process controls. Used by the demo.
-    pub partition: Option<Partition>,
 }
 
 impl Config {
@@ -465,7 +462,6 @@ impl Config {
             auth_token_ttl: limits::auth_token_ttl(args.auth_token_ttl),
             bcrypt_cost: args.bcrypt_cost,
             progress_interval: limits::progress_interval(args),
-            partition: None,
         })
     }
 

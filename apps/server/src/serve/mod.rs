@@ -406,9 +406,6 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     // If no member responds to the join request, the server exits and leaves retries to the service
     // manager.
     builder = builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
-    if let Some(partition) = &config.partition {
-        builder = builder.partition(partition);
-    }
     if let Some(address) = &config.moved_to {
         builder = builder.address(address);
     }

@@ -17,16 +17,15 @@ const RUNTIME_THREADS_MIN: usize = 4;
 
 /// Serves until a shutdown signal arrives or an unrepairable failure occurs.
 pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
-    let partition = args.exit_with_stdin.then(parent::watch_parent);
+    if args.exit_with_stdin {
+        parent::watch_parent();
+    }
     // Unlike the API's runtime, this runtime lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
     let mut listed = None;
     loop {
-        let mut config = Config {
-            partition: partition.clone(),
-            ..Config::new(args)?
-        };
+        let mut config = Config::new(args)?;
         if let Some(listed) = listed.take().or_else(|| member_id::find(&config)) {
             member_id::adopt(&mut config, &listed);
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use tokio::task::JoinHandle;
 use tonic::Status;
 

@@ -9,8 +9,8 @@ use littleraft_api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, request_op, response_op,
 };
 use littleraft_api::mvccpb::KeyValue;
-use littleraft_cli::demo::client::{Client, Outcome, timed};
 use littleraft_history::{Call, Held};
+use littleraft_launcher::client::{Client, Outcome, timed};
 use tonic::Status;
 use tonic::transport::Channel;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::client::Client;
 use littleraft_history::{Call, Operation, check_each};
+use littleraft_launcher::client::Client;
 
 use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;

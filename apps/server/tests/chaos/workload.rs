@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft_cli::demo::client::Client;
 use littleraft_history::{Call, Held, Operation};
+use littleraft_launcher::client::Client;
 use tokio::task::JoinHandle;
 
 use crate::journal::Journal;

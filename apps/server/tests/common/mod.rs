@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use littleraft_launcher::{MemberFlags, Process};
 pub use littleraft_launcher::{TestDir, free_port, free_url};
 use tonic::transport::Channel;

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::replicas::COUNT;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::concurrency::block_on;
 use crate::three::TestCluster;
+use crate::three::replicas::COUNT;
 
 const KILLS: usize = 3;
 const CLIENTS: usize = 16;
@@ -40,7 +40,7 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
             let versions: Vec<_> = keys.iter().map(|kv| (&kv.key[..], kv.version)).collect();
             let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
             assert_eq!(versions, puts);
-            three.replicas.start(leader).expect("process should start");
+            three.replicas.start(leader);
         }
     });
 }

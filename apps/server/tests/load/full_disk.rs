@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::client::Outcome;
-use littleraft_cli::demo::replicas::COUNT;
+use littleraft_launcher::client::Outcome;
 use tonic::Code;
 
 use crate::concurrency::block_on;
 use crate::fixtures::Disk;
 use crate::three::TestCluster;
+use crate::three::replicas::COUNT;
 
 #[test]
 fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {

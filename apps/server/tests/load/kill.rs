@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::client::Outcome;
-use littleraft_cli::demo::ledger::value_of;
-use littleraft_cli::demo::replicas::COUNT;
+use littleraft_launcher::client::Outcome;
 use tonic::Code;
 
 use crate::concurrency::block_on;
+use crate::three::ledger::value_of;
+use crate::three::replicas::COUNT;
 use crate::three::{OFTEN_KILLED, TestCluster};
 
 const CYCLES: usize = 20;
@@ -46,7 +46,7 @@ fn twenty_kills_lose_no_writes() {
                 }
             }
             for &victim in &victims {
-                three.replicas.start(victim).expect("process should start");
+                three.replicas.start(victim);
             }
         }
         three.more(&writer, 40).await;
@@ -66,14 +66,14 @@ fn p57_paused_leader_is_replaced_and_becomes_follower() {
         three.more(&writer, 100).await;
         let paused = three.all_follow().await;
         let at = Instant::now();
-        three.replicas.pause(paused);
+        three.replicas.process(paused).pause();
         let pause = three.acknowledged_since(&writer, at).await;
         println!("failover time after the pause: {pause:?}");
         let key = write_elsewhere(&mut three, paused).await;
         // This sleep sets the duration of the fault: the replica stays paused for three seconds,
         // even if the other replicas recover sooner.
         tokio::time::sleep_until((at + Duration::from_secs(3)).into()).await;
-        three.replicas.resume(paused);
+        three.replicas.process(paused).resume();
         // The resumed replica still considers itself the leader, but it must not serve stale data.
         let found = three
             .until("the old leader to respond", async |three| {
@@ -112,7 +112,7 @@ fn write_without_quorum_times_out_with_unknown_outcome() {
         assert_eq!(status.code(), Code::Unavailable, "{status}");
         assert_eq!(status.message(), "etcdserver: request timed out");
         for which in (0..COUNT).filter(|which| *which != leader) {
-            three.replicas.start(which).expect("process should start");
+            three.replicas.start(which);
         }
         three
             .until("writes to resume", async |three| {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 

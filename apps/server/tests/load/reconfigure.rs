@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::replicas::{COUNT, SLOTS, State};
-use littleraft_cli::demo::writer::Writer;
-
 use crate::concurrency::block_on;
 use crate::three::change::Change;
+use crate::three::replicas::{COUNT, SLOTS, State};
+use crate::three::writer::Writer;
 use crate::three::{OFTEN_KILLED, TestCluster};
 
 const LANES: usize = 8;
@@ -56,7 +55,7 @@ fn rolling_replacement_of_five_members_under_load() {
         // removed.
         three.replicas.kill_all();
         for &which in &members {
-            three.replicas.start(which).expect("process should start");
+            three.replicas.start(which);
         }
         three.prove_at(&ledger, &members).await;
     });
@@ -113,7 +112,7 @@ async fn kill_one(three: &mut TestCluster, victim: usize, writer: &Writer) {
     let killed = Instant::now();
     three.replicas.kill(victim);
     three.acknowledged_since(writer, killed).await;
-    three.replicas.start(victim).expect("process should start");
+    three.replicas.start(victim);
 }
 
 async fn kill_all(three: &mut TestCluster) {
@@ -125,6 +124,6 @@ async fn kill_all(three: &mut TestCluster) {
             // A joining replica exits if it finds no running member.
             three.all_follow().await;
         }
-        three.replicas.start(which).expect("process should start");
+        three.replicas.start(which);
     }
 }

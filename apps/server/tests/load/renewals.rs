@@ -4,12 +4,12 @@ use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use littleraft_cli::demo::replicas::COUNT;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
 use crate::concurrency::block_on;
 use crate::three::TestCluster;
+use crate::three::replicas::COUNT;
 
 const LEASES: i64 = 3000;
 const TTL: i64 = 3600;

@@ -9,15 +9,15 @@ use bytes::Bytes;
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::mvccpb::KeyValue;
-use littleraft_cli::demo::ledger::Ledger;
-use littleraft_cli::demo::replicas::COUNT;
-use littleraft_cli::demo::writer::Writer;
 use tonic::{Code, Status};
 
 use crate::common::{Server, disable_elections, free_url};
 use crate::concurrency::block_on;
 use crate::fixtures::PROGRAM;
 use crate::three::TestCluster;
+use crate::three::ledger::Ledger;
+use crate::three::replicas::COUNT;
+use crate::three::writer::Writer;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -174,7 +174,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         assert_eq!(rejected.message(), "etcdserver: too many requests");
         for which in (0..COUNT).filter(|which| *which != alone) {
-            three.replicas.start(which).expect("process should start");
+            three.replicas.start(which);
         }
         // Every write completes, even if the leader that appended it to the log is then replaced.
         let (mut done, mut rejected, started_at) = (Vec::new(), vec![first.0], Instant::now());

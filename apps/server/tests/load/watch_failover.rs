@@ -10,12 +10,12 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{CompactionRequest, PutRequest, RequestOp, TxnRequest};
-use littleraft_cli::demo::client::{Client, Outcome};
-use littleraft_cli::demo::replicas::COUNT;
+use littleraft_launcher::client::{Client, Outcome};
 use tokio::task::JoinHandle;
 use tonic::Status;
 
 use crate::concurrency::block_on;
+use crate::three::replicas::COUNT;
 use crate::three::{OFTEN_KILLED, TestCluster};
 use crate::watches::{Watches, watch};
 
@@ -179,7 +179,7 @@ fn watcher_switching_members_receives_each_revision_once() {
             three
                 .until("writes while the member is down", has_more)
                 .await;
-            three.replicas.start(leader).expect("process should start");
+            three.replicas.start(leader);
         }
         three.all_follow().await;
         writing.abort();
@@ -221,7 +221,7 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
                     .await
                     .expect("compaction should succeed");
             }
-            three.replicas.start(behind).expect("process should start");
+            three.replicas.start(behind);
             let client = three.clients[behind].clone();
             if is_compacted {
                 let open = async |_: &TestCluster| {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
-use littleraft_cli::demo::client::Outcome;
+use littleraft_launcher::client::Outcome;
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;

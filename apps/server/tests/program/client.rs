@@ -11,7 +11,6 @@ fn help_lists_only_relevant_flags() {
     for (command, own) in [
         ("serve", "--listen-client-urls"),
         ("recover", "--accept-data-loss"),
-        ("demo", "--tour"),
         ("completion", "fish"),
         ("get", "--prefix"),
     ] {

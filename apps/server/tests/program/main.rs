@@ -19,9 +19,6 @@ mod cluster;
 mod common;
 mod connections;
 mod ctl;
-mod demo;
-#[cfg(target_os = "linux")]
-mod demo_processes;
 mod differential;
 mod directory;
 mod dispatch;

@@ -16,6 +16,7 @@ use tonic::Code;
 
 use crate::bound::{block_on, output};
 use crate::common::{Server, TestDir, free_port, free_url, http};
+use crate::ctl::until;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -182,6 +183,21 @@ fn sigterm_stops_gracefully_and_keeps_data() {
     assert_eq!(server.terminate(), Some(0));
     server.restart();
     assert_eq!(value(&server, "key"), b"xxx");
+}
+
+#[test]
+fn exit_with_stdin_stops_the_server_when_stdin_is_closed() {
+    let mut server = Server::ours_with(&["--exit-with-stdin"]);
+    block_on(async { server.channel().await });
+    assert_eq!(server.terminate(), Some(0));
+    let (stdin, mut parent) = std::io::pipe().expect("pipe should be created");
+    server.start_with(|command| command.stdin(stdin));
+    writeln!(parent, "ignored").expect("pipe should be writable");
+    let answer = block_on(async { server.kv().await.put(put("key", 3)).await });
+    answer.expect("put should succeed while stdin is open");
+    drop(parent);
+    until("the server to exit", || server.exit_status().is_some());
+    assert_eq!(server.wait().code(), Some(0));
 }
 
 /// A failed write to standard error must not stop the server. Such writes fail, for example, if

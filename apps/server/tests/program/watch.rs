@@ -18,7 +18,7 @@ use littleraft_api::health::health_client::HealthClient;
 use littleraft_api::lock::LockRequest;
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::mvccpb::Event;
-use littleraft_cli::demo::client::Outcome;
+use littleraft_launcher::client::Outcome;
 
 use crate::bound::block_on;
 use crate::common::skipped::skipped;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::client::timed;
+use littleraft_launcher::client::timed;
 
 use super::failover::FailoverClient;
 use crate::rules::leases::Beat;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 

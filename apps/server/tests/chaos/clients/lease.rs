@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest};
-use littleraft_cli::demo::client::{Client, timed};
+use littleraft_launcher::client::{Client, timed};
 use tonic::codegen::tokio_stream;
 use tonic::{Response, Status};
 

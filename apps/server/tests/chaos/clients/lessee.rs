@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
-use littleraft_cli::demo::client::{Outcome, timed};
+use littleraft_launcher::client::{Outcome, timed};
 
 use super::REQUEST_TIMEOUT;
 use super::failover::FailoverClient;

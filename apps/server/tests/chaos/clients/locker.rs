@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::lock::{LockRequest, LockResponse, UnlockRequest};
-use littleraft_cli::demo::client::{Client, timed};
+use littleraft_launcher::client::{Client, timed};
 use tonic::Status;
 
 use super::REQUEST_TIMEOUT;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::client::{Client, Outcome};
+use littleraft_launcher::client::{Client, Outcome};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

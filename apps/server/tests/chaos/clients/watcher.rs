@@ -8,7 +8,7 @@ use littleraft_api::etcdserverpb::WatchCreateRequest;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::mvccpb;
 use littleraft_api::mvccpb::event::EventType;
-use littleraft_cli::demo::client::Client;
+use littleraft_launcher::client::Client;
 use tokio::time::timeout;
 
 use super::failover::FailoverClient;

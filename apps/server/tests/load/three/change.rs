@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use littleraft_cli::demo::client::Client;
-use littleraft_cli::demo::replicas::State;
+use littleraft_launcher::client::Client;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
+use super::replicas::State;
 use super::{TIMEOUT, TestCluster};
 
 const POLL: Duration = Duration::from_millis(10);
@@ -58,9 +58,7 @@ impl TestCluster {
     /// Starts a replica with an empty data directory, and returns the membership change that adds
     /// the replica to the cluster formed by `members`.
     pub fn new_member(&mut self, which: usize, members: &[usize]) -> Change {
-        let wiped = self.replicas.prepare_join_after_add(which, members);
-        wiped.expect("data directory should be cleared");
-        self.replicas.start(which).expect("process should start");
+        self.replicas.join(which, members);
         Change::Add(self.replicas.peer_address(which))
     }
 

@@ -1,21 +1,22 @@
 //! Three replicas as real processes, with clients that write in the background.
 
 pub mod change;
+pub mod ledger;
+pub mod replicas;
+pub mod writer;
 
-use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::StatusResponse;
-use littleraft_cli::demo::client::Client;
-use littleraft_cli::demo::ledger::Ledger;
-use littleraft_cli::demo::replicas::{COUNT, Replicas, SLOTS, State};
-use littleraft_cli::demo::writer::{Pace, SHORT_TIMEOUT, Writer};
+use littleraft_launcher::client::Client;
 use tonic::transport::Channel;
 
+use ledger::Ledger;
+use replicas::{COUNT, Replicas, SLOTS, State};
+use writer::{SHORT_TIMEOUT, Writer};
+
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay between consecutive writes of one writer task, which leaves CPU time for the replicas.
-const PAUSE: Duration = Duration::from_millis(5);
 /// Flags for clusters whose members are killed often: fast elections, and a short log so that some
 /// replicas catch up from a snapshot.
 pub const OFTEN_KILLED: [&str; 3] = [
@@ -60,15 +61,14 @@ impl TestCluster {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let name = format!("little-raft-three-{}-{number}", std::process::id());
         let dir = std::env::temp_dir().join(name);
-        let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
-        let replicas = Replicas::new(program, &dir, flags).expect("directory should be created");
+        let replicas = Replicas::new(dir, flags);
         let clients = clients(&replicas);
         Self { replicas, clients }
     }
 
     pub async fn begin(&mut self) {
         for which in 0..COUNT {
-            self.replicas.start(which).expect("process should start");
+            self.replicas.start(which);
         }
         self.all_follow().await;
     }
@@ -85,21 +85,12 @@ impl TestCluster {
 
     /// Starts a writer with a short timeout, for tests that kill replicas.
     pub fn write(&self, lanes: usize) -> Writer {
-        self.write_with(lanes, SHORT_TIMEOUT)
+        Writer::start(&self.clients, PREFIX, lanes, SHORT_TIMEOUT)
     }
 
     /// Starts a writer whose timeout is long enough for every write to complete.
     pub fn write_patiently(&self, lanes: usize) -> Writer {
-        self.write_with(lanes, TIMEOUT)
-    }
-
-    fn write_with(&self, lanes: usize, patience: Duration) -> Writer {
-        let pace = Pace {
-            lanes,
-            pause: PAUSE,
-            patience,
-        };
-        Writer::start(&self.clients, PREFIX, pace)
+        Writer::start(&self.clients, PREFIX, lanes, TIMEOUT)
     }
 
     /// Waits for an acknowledged write that began after `since`.
@@ -112,8 +103,8 @@ impl TestCluster {
     }
 
     /// Waits until `more` additional writes are acknowledged.
-    pub async fn more(&mut self, writer: &Writer, more: u64) {
-        let total = || writer.acknowledged_by().iter().sum::<u64>();
+    pub async fn more(&mut self, writer: &Writer, more: usize) {
+        let total = || writer.acknowledged();
         let goal = total() + more;
         self.until("more writes", async |_| (total() >= goal).then_some(()))
             .await;

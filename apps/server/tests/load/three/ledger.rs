@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use littleraft_api::mvccpb::KeyValue;
-
-use super::client::Outcome;
+use littleraft_launcher::client::Outcome;
 
 /// The record of all writes. Each write attempt uses a unique key, so the version of a key shows
 /// how many times the write was applied.

@@ -1,5 +1,7 @@
 //! A client for a single replica.
 
+mod cluster;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +22,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection to one replica. It connects lazily and reconnects after a failure.
 #[derive(Clone, Debug)]
 pub struct Client {
-    pub(super) channel: Channel,
+    channel: Channel,
 }
 
 /// The outcome of a write.

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use littleraft_launcher::client::{Client, Outcome};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::client::{Client, Outcome};
 use super::ledger::{Ledger, value_of};
-use super::replicas::{COUNT, SLOTS};
+use super::replicas::COUNT;
 
 /// A short write timeout for use while replicas are being killed.
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -18,19 +18,10 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// The number of writes after which a writer task switches to another replica. Switching ensures
 /// that a restarted replica receives traffic again.
 const WRITES_PER_REPLICA: u64 = 50;
+/// The delay between consecutive writes of one writer task, which leaves CPU time for the replicas.
+const PAUSE: Duration = Duration::from_millis(5);
 /// The backoff after a failed write, before trying another replica.
 const AFTER_FAILURE: Duration = Duration::from_millis(10);
-
-/// The parameters of the workload.
-#[derive(Clone, Copy, Debug)]
-pub struct Pace {
-    /// The number of concurrent writers (lanes).
-    pub lanes: usize,
-    /// The delay between consecutive writes of one writer task.
-    pub pause: Duration,
-    /// The initial write timeout, which doubles after each write that times out.
-    pub patience: Duration,
-}
 
 /// Writes continuously until stopped. Each write uses a unique key and is attempted once; failures
 /// are recorded, not retried.
@@ -46,8 +37,8 @@ struct Shared {
     /// A bit mask of the clients that are enabled for writes.
     used: AtomicU64,
     prefix: String,
-    pause: Duration,
-    patience: Duration,
+    /// The initial write timeout, which doubles after each write that times out.
+    timeout: Duration,
     next: AtomicU64,
     stopping: AtomicBool,
     record: Mutex<Record>,
@@ -56,8 +47,6 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Record {
     ledger: Ledger,
-    acknowledged_by: [u64; SLOTS],
-    latencies: Vec<Duration>,
     waiting: Vec<WriteWaiter>,
 }
 
@@ -69,20 +58,19 @@ struct WriteWaiter {
 }
 
 impl Writer {
-    /// Starts writing keys under `prefix`, spread evenly across the initial members.
-    pub fn start(clients: &[Client], prefix: &str, pace: Pace) -> Self {
+    /// Starts `lanes` tasks that write keys under `prefix`, spread across the initial members.
+    pub fn start(clients: &[Client], prefix: &str, lanes: usize, timeout: Duration) -> Self {
         let shared = Arc::new(Shared {
             clients: clients.to_vec(),
-            used: AtomicU64::new((1 << clients.len().min(COUNT)) - 1),
+            used: AtomicU64::new((1 << COUNT) - 1),
             prefix: prefix.into(),
-            pause: pace.pause,
-            patience: pace.patience,
+            timeout,
             next: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             record: Mutex::default(),
         });
-        let lanes = (0..pace.lanes)
-            .map(|lane| tokio::spawn(write(Arc::clone(&shared), lane % clients.len().min(COUNT))))
+        let lanes = (0..lanes)
+            .map(|lane| tokio::spawn(write(Arc::clone(&shared), lane % COUNT)))
             .collect();
         Self { shared, lanes }
     }
@@ -109,19 +97,9 @@ impl Writer {
         receiver
     }
 
-    /// Returns how many writes each replica has acknowledged.
-    pub fn acknowledged_by(&self) -> [u64; SLOTS] {
-        self.shared.record().acknowledged_by
-    }
-
-    /// Returns the median latency of acknowledged writes.
-    pub fn median_latency(&self) -> Duration {
-        let mut latencies = self.shared.record().latencies.clone();
-        latencies.sort_unstable();
-        latencies
-            .get(latencies.len() / 2)
-            .copied()
-            .unwrap_or_default()
+    /// Returns the number of acknowledged writes.
+    pub fn acknowledged(&self) -> usize {
+        self.shared.record().ledger.acknowledged()
     }
 
     /// Stops the workload, waits for in-flight writes and returns the ledger.
@@ -148,15 +126,13 @@ impl Shared {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note(&self, key: String, at: usize, started_at: Instant, outcome: Outcome) {
+    fn note(&self, key: String, started_at: Instant, outcome: Outcome) {
         let mut record = self.record();
         record.ledger.note(key, outcome);
         if !matches!(outcome, Outcome::Acknowledged { .. }) {
             return;
         }
         let now = Instant::now();
-        record.acknowledged_by[at] += 1;
-        record.latencies.push(now - started_at);
         for index in (0..record.waiting.len()).rev() {
             if record.waiting[index].since <= started_at {
                 // The caller may have dropped the receiver.
@@ -169,28 +145,24 @@ impl Shared {
 /// Runs one writer task, which sends writes sequentially and switches to another replica after each
 /// failure.
 async fn write(shared: Arc<Shared>, mut at: usize) {
-    let (mut patience, mut stayed) = (shared.patience, 0_u64);
+    let (mut timeout, mut stayed) = (shared.timeout, 0_u64);
     while !shared.stopping.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
         let key = format!("{}{number:08}", shared.prefix);
         let started_at = Instant::now();
-        let outcome = shared.clients[at]
-            .put(&key, &value_of(&key), patience)
-            .await;
-        shared.note(key, at, started_at, outcome);
+        let outcome = shared.clients[at].put(&key, &value_of(&key), timeout).await;
+        shared.note(key, started_at, outcome);
         if let Outcome::Acknowledged { .. } = outcome {
-            patience = shared.patience;
+            timeout = shared.timeout;
             stayed += 1;
             if stayed.is_multiple_of(WRITES_PER_REPLICA) {
                 at = shared.after(at);
             }
-            if !shared.pause.is_zero() {
-                tokio::time::sleep(shared.pause).await;
-            }
+            tokio::time::sleep(PAUSE).await;
             continue;
         }
         if let Outcome::Unknown { timed_out: true } = outcome {
-            patience = (patience * 2).min(TIMEOUT_MAX.max(shared.patience));
+            timeout = (timeout * 2).min(TIMEOUT_MAX.max(shared.timeout));
         }
         at = shared.after(at);
         tokio::time::sleep(AFTER_FAILURE).await;

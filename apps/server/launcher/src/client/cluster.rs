@@ -11,12 +11,10 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::group::timing_client::TimingClient;
 use littleraft_api::group::witnesses_client::WitnessesClient;
-use littleraft_api::group::{
-    AddWitnessRequest, GetTimingRequest, SetTimingRequest, TimingResponse,
-};
+use littleraft_api::group::{AddWitnessRequest, SetTimingRequest, TimingResponse};
 use tonic::Status;
 
-use super::client::{Client, timed};
+use super::{Client, timed};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -26,17 +24,9 @@ impl Client {
     /// # Errors
     /// Returns an error if the request is rejected or times out.
     pub async fn members(&self) -> Result<Vec<Member>, Status> {
-        self.members_within(TIMEOUT).await
-    }
-
-    /// Returns the members, using `time` as the timeout.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected or times out.
-    pub async fn members_within(&self, time: Duration) -> Result<Vec<Member>, Status> {
         let mut cluster = ClusterClient::new(self.channel.clone());
         let request = MemberListRequest { linearizable: true };
-        Ok(timed(time, cluster.member_list(request)).await?.members)
+        Ok(timed(TIMEOUT, cluster.member_list(request)).await?.members)
     }
 
     /// Returns the member whose peer address (`host:port`) is `peer_address`.
@@ -100,15 +90,6 @@ impl Client {
         timed(TIMEOUT, maintenance.move_leader(request))
             .await
             .map(drop)
-    }
-
-    /// Returns the replica's heartbeat interval and election timeout.
-    ///
-    /// # Errors
-    /// Returns an error if the request is rejected or times out.
-    pub async fn timing(&self) -> Result<TimingResponse, Status> {
-        let mut timing = TimingClient::new(self.channel.clone());
-        timed(TIMEOUT, timing.get(GetTimingRequest {})).await
     }
 
     /// Sets the heartbeat interval and election timeout for the whole cluster.

@@ -1,0 +1,161 @@
+//! Runs replicas as child processes that can be started, paused and killed.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+
+use littleraft_launcher::{Addresses, MemberFlags, Process};
+use rustix::process::{Signal, kill_process};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
+
+/// The number of initial members. This is the smallest cluster that tolerates one failure.
+pub const COUNT: usize = 3;
+/// The maximum number of replicas, including those that join later.
+pub const SLOTS: usize = 10;
+
+/// A set of replicas, each running as a child process with its own data directory. The processes
+/// are killed when this value is dropped.
+pub struct Replicas {
+    dir: PathBuf,
+    flags: Vec<String>,
+    slots: [Slot; SLOTS],
+}
+
+/// The state of a replica's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// The process is running or paused.
+    Running,
+    /// The process was killed, exited after its removal, or has not been started yet.
+    Down,
+    /// The process exited unexpectedly.
+    Ended(ExitStatus),
+}
+
+struct Slot {
+    addresses: Addresses,
+    /// The replicas in `--initial-cluster`.
+    initial_members: Vec<usize>,
+    process: Option<Process>,
+    /// Whether the replica is expected to exit because it is being removed.
+    is_leaving: bool,
+}
+
+impl Replicas {
+    /// Creates `dir` and configures replicas that store their data in it. The replicas are not
+    /// started.
+    pub fn new(dir: PathBuf, flags: &[&str]) -> Self {
+        fs::create_dir_all(&dir).expect("directory should be created");
+        Self {
+            dir,
+            flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            slots: std::array::from_fn(|_| Slot {
+                addresses: Addresses::free(),
+                initial_members: (0..COUNT).collect(),
+                process: None,
+                is_leaving: false,
+            }),
+        }
+    }
+
+    /// Starts a replica that is not running.
+    pub fn start(&mut self, which: usize) {
+        assert_ne!(self.state(which), State::Running, "replica {which}");
+        let mut process = Process::new(PROGRAM, self.args(which), Some(self.log(which)));
+        process.start();
+        self.slots[which].process = Some(process);
+    }
+
+    /// Starts a new replica that joins the cluster formed by `members`. The caller must add the
+    /// replica to the cluster's membership.
+    pub fn join(&mut self, which: usize, members: &[usize]) {
+        self.slots[which].initial_members = [members, &[which]].concat();
+        self.start(which);
+    }
+
+    /// Kills a replica with SIGKILL.
+    pub fn kill(&mut self, which: usize) {
+        self.slots[which].process = None;
+    }
+
+    /// Kills all replicas at once, and then waits for them to exit.
+    pub fn kill_all(&mut self) {
+        let slots = self.slots.iter_mut();
+        let processes: Vec<Process> = slots.filter_map(|slot| slot.process.take()).collect();
+        for process in processes.iter().filter(|process| process.is_running()) {
+            // The process may have exited in the meantime.
+            let _ = kill_process(process.pid(), Signal::KILL);
+        }
+    }
+
+    /// Returns the process of a replica that has been started.
+    pub fn process(&self, which: usize) -> &Process {
+        let process = self.slots[which].process.as_ref();
+        process.expect("replica should have been started")
+    }
+
+    /// Returns the state of a replica.
+    pub fn state(&mut self, which: usize) -> State {
+        let slot = &mut self.slots[which];
+        let Some(process) = &mut slot.process else {
+            return State::Down;
+        };
+        match process.exit_status() {
+            None => State::Running,
+            Some(status) if slot.is_leaving && status.success() => State::Down,
+            Some(status) => State::Ended(status),
+        }
+    }
+
+    /// Marks a replica as expected to exit because it is being removed from the cluster.
+    pub fn expect_removal(&mut self, which: usize) {
+        self.slots[which].is_leaving = true;
+    }
+
+    /// Returns the client address of a replica, as `host:port`.
+    pub fn client_address(&self, which: usize) -> String {
+        self.slots[which].addresses.client.to_string()
+    }
+
+    /// Returns the peer address of a replica, as `host:port`.
+    pub fn peer_address(&self, which: usize) -> String {
+        self.slots[which].addresses.peer.to_string()
+    }
+
+    /// Returns the directory that contains all data directories and logs.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns the data directory of a replica.
+    pub fn data_dir(&self, which: usize) -> PathBuf {
+        self.dir.join(name(which))
+    }
+
+    /// Returns the log file of a replica.
+    pub fn log(&self, which: usize) -> PathBuf {
+        self.dir.join(format!("{}.log", name(which)))
+    }
+
+    fn args(&self, which: usize) -> Vec<String> {
+        let peer_url = |member: usize| format!("http://{}", self.peer_address(member));
+        let members = self.slots[which].initial_members.iter();
+        let members = members.map(|&member| format!("{}={}", name(member), peer_url(member)));
+        let member = MemberFlags {
+            client_url: &format!("http://{}", self.client_address(which)),
+            listen_peer_url: &peer_url(which),
+            advertise_peer_url: &peer_url(which),
+            initial_cluster: &members.collect::<Vec<_>>().join(","),
+            data_dir: &self.data_dir(which),
+        };
+        let mut args = member.after(&["serve", "--exit-with-stdin", "--name", &name(which)]);
+        args.extend((which >= COUNT).then(|| "--initial-cluster-state=existing".to_owned()));
+        args.extend_from_slice(&self.flags);
+        args
+    }
+}
+
+fn name(which: usize) -> String {
+    format!("m{which}")
+}
