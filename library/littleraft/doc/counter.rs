@@ -21,6 +21,7 @@ impl littleraft::StateMachine for Counter {
 fn builder() -> littleraft::Builder<Counter> {
     littleraft::Replica::builder(1)
         .members([(1, "")])
+        .options(|options| options.timeout = std::time::Duration::from_secs(60))
         .storage(littleraft::storage::MemoryStorage::new())
         .cluster(littleraft::cluster::MemoryCluster::new().link(1))
 }

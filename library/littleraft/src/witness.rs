@@ -30,6 +30,7 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 ///         .members(members)
 ///         .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
 /// #       .storage(MemoryStorage::new()).cluster(hub.link(id))
+/// #       .options(|options| options.timeout = std::time::Duration::from_secs(60))
 ///         .start(Counter::default)
 /// };
 /// let (first, second) = (start(1)?, start(2)?);

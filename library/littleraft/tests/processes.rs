@@ -7,8 +7,7 @@ use std::env;
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
-use common::{Dir, Journal, Watchdog, members, outcome, timing, until};
-use littleraft::Replica;
+use common::{Dir, Journal, Watchdog, members, outcome, test_builder, timing, until};
 use littleraft::request::ProposeOptions;
 
 const TEST: &str = "acknowledged_writes_survive_killed_processes";
@@ -52,7 +51,7 @@ impl Drop for Process {
 /// Runs a replica that proposes each line of its input, until the parent process exits.
 fn run_replica(settings: &str) {
     let (id, addresses) = settings.split_once(' ').expect("settings should be valid");
-    let replica = Replica::builder(id.parse::<u64>().expect("id should be a number"))
+    let replica = test_builder(id.parse::<u64>().expect("id should be a number"))
         .members((1..).zip(addresses.split(' ')))
         .timing(timing())
         .start(Journal::default)

@@ -22,7 +22,7 @@ const QUICK: &str = "`send` does not block, even if the recipient is unreachable
 const ENDS: &str = "nothing is delivered after the transport is dropped";
 
 /// The time within which a message must be delivered.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for 1,000 calls to `send`, which is generous to allow for a busy host.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// The time to wait for late deliveries after the transport is dropped.

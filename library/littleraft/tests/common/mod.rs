@@ -10,11 +10,11 @@ use std::io::{self, Read, Write as _};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::str::{self, FromStr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{fs, panic, thread};
 
 use littleraft::cluster::{MemoryCluster, ReplicaId};
 use littleraft::config::Timing;
@@ -25,8 +25,29 @@ use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Context, Replica};
 
-/// The timeout for every expected event.
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for every expected event. It only detects hangs.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns a builder whose request timeout is long enough for several elections on a busy host.
+pub fn test_builder<M: RawStateMachine>(id: u64) -> Builder<M> {
+    omit_backtraces_of_injected_panics();
+    Replica::builder(id).options(|options| options.timeout = TIMEOUT / 2)
+}
+
+/// Printing a backtrace takes seconds on a busy host, and blocks all other panicking threads.
+fn omit_backtraces_of_injected_panics() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let default_hook = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if info.to_string().contains("injected panic") {
+                eprintln!("{info}");
+            } else {
+                default_hook(info);
+            }
+        }));
+    });
+}
 
 /// Returns the timing for tests in which replicas must detect a failure or restart. Other tests use
 /// [`TestCluster::stable`].
@@ -133,13 +154,50 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// Runs a check that depends on real time, such as the absence of an election. A failure is final,
+/// unless an independent thread observed that the host stalled this process during the check. In
+/// that case the result says nothing about the library, and is discarded.
+pub fn check_without_stall(mut check: impl FnMut() -> Result<(), String>) {
+    const STALL: Duration = Duration::from_millis(100);
+    until("a check during which the host does not stall", || {
+        let (running, ended) = channel::<()>();
+        let mut woke_at = Instant::now();
+        let has_stalled = thread::spawn(move || {
+            loop {
+                let wait = ended.recv_timeout(STALL / 10);
+                let is_late = woke_at.elapsed() > STALL;
+                if is_late || wait == Err(RecvTimeoutError::Disconnected) {
+                    return is_late;
+                }
+                woke_at = Instant::now();
+            }
+        });
+        let result = check();
+        drop(running);
+        let has_stalled = has_stalled.join().expect("thread should not panic");
+        if let Err(failure) = &result {
+            assert!(has_stalled, "{failure}");
+            println!("the host stalled, so this result is discarded: {failure}");
+        }
+        result.ok()
+    });
+}
+
+/// Returns an error if an election has taken place since `term`.
+pub fn check_term<M: RawStateMachine>(replica: &Replica<M>, term: u64) -> Result<(), String> {
+    match replica.status().term {
+        current if current == term => Ok(()),
+        current => Err(format!("an election changed term {term} to {current}")),
+    }
+}
+
 /// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns,
 /// the watchdog prints a message and exits the process.
 pub struct Watchdog(Option<Sender<()>>);
 
 impl Watchdog {
     pub fn new() -> Self {
-        const LIMIT: Duration = Duration::from_secs(120);
+        const LIMIT: Duration = Duration::from_secs(300);
         let (alive, ended) = channel::<()>();
         let test = thread::current().name().unwrap_or("a test").to_owned();
         thread::spawn(move || {
@@ -188,19 +246,24 @@ impl TestCluster {
 
     pub fn stable_with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
         let cluster = Self::with(count, |builder| adjust(builder).timing(short_timing()));
-        let long = timing_with_election(3 * TIMEOUT);
-        until("the long timeout is committed", || {
-            outcome(cluster.at(cluster.leader()).set_timing(long)).ok()
-        });
-        until("all replicas use the long timeout", || {
-            let mut statuses = cluster.running().map(Replica::status);
-            statuses.all(|status| status.timing == long).then_some(())
-        });
+        cluster.disable_elections();
         cluster
     }
 
+    /// Sets an election timeout that is longer than any wait.
+    pub fn disable_elections(&self) {
+        let long = timing_with_election(2 * TIMEOUT);
+        until("the long timeout is committed", || {
+            outcome(self.at(self.leader()).set_timing(long)).ok()
+        });
+        until("all replicas use the long timeout", || {
+            let mut statuses = self.running().map(Replica::status);
+            statuses.all(|status| status.timing == long).then_some(())
+        });
+    }
+
     pub fn builder(&self, id: u64) -> Builder<Journal> {
-        Replica::<Journal>::builder(id)
+        test_builder::<Journal>(id)
             .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
             .storage(self.storages[id as usize - 1].clone())

@@ -12,7 +12,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 
 use super::proxy::Proxy;
-use super::{Dir, Journal, Watchdog, members, outcome, timing, until};
+use super::{Dir, Journal, Watchdog, members, outcome, test_builder, timing, until};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
@@ -45,7 +45,7 @@ impl TestCluster {
     }
 
     pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
-        let builder = Replica::<M>::builder(id)
+        let builder = test_builder::<M>(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())

@@ -7,14 +7,15 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
+use littleraft::Builder;
 use littleraft::cluster::MemberChange;
 use littleraft::config::Tls;
 use littleraft::request::{ProposeOptions, RequestId};
-use littleraft::{Builder, Replica};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
 use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, timing, until,
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, test_builder, timing,
+    until,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -31,7 +32,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         .expect("member list should not be empty");
     let (first, third) = (&initial_members[0].1, &initial_members[2].1);
     let builder = |id: u64, dir: &Dir| {
-        let builder = Replica::<Journal>::builder(id).data_dir(dir.0.join(id.to_string()));
+        let builder = test_builder::<Journal>(id).data_dir(dir.0.join(id.to_string()));
         builder.timing(timing())
     };
     let error = |builder: Builder<Journal>| {
@@ -212,7 +213,7 @@ fn greet_as_version(version: u16, address: &str) -> String {
 fn with_other_members() -> String {
     let (dir, members) = (Dir::new("other-members"), members(2));
     let start = |members: &[(u64, String)]| {
-        let replica = Replica::builder(1).members(members.to_vec());
+        let replica = test_builder(1).members(members.to_vec());
         replica
             .data_dir(&dir.0)
             .start(Journal::default)
@@ -233,7 +234,7 @@ fn without_certificate() -> String {
     let [certificate, key] = ["own.pem", "own.key"].map(|name| dir.0.join(name));
     std::fs::write(&certificate, own.pem()).expect("write should succeed");
     std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
-    let replica = Replica::builder(1).members(members[..1].to_vec());
+    let replica = test_builder(1).members(members[..1].to_vec());
     let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
     let replica = replica
         .data_dir(dir.0.join("1"))
@@ -241,7 +242,7 @@ fn without_certificate() -> String {
         .and_then(await_start);
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
-    let joiner = Replica::builder(2).data_dir(dir.0.join("2"));
+    let joiner = test_builder(2).data_dir(dir.0.join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
     let joiner = joiner.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
     let result = joiner.start(Journal::default).and_then(await_start);

@@ -14,7 +14,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_engine::{Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Dir, outcome, short_timing, stop, until};
+use crate::common::{Dir, outcome, short_timing, stop, test_builder, until};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -68,7 +68,7 @@ impl StateMachine for App {
 }
 
 fn builder(dir: &Dir, hub: &MemoryCluster) -> Builder<App> {
-    Replica::builder(1)
+    test_builder(1)
         .members([(1, "one")])
         .data_dir(&dir.0)
         .cluster(hub.link(1))

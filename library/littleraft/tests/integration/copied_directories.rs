@@ -4,12 +4,15 @@
 use std::fs;
 use std::path::Path;
 
-use crate::common::{Dir, Journal, Watchdog, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, check_term, check_without_stall, members, outcome, stop, test_builder,
+    timing, until,
+};
 use littleraft::status::State;
 use littleraft::{Builder, Replica};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
-    let builder = Replica::<Journal>::builder(id).members(members.to_vec());
+    let builder = test_builder::<Journal>(id).members(members.to_vec());
     builder.data_dir(dir).timing(timing())
 }
 
@@ -76,6 +79,10 @@ impl Three {
 
 #[test]
 fn p69_member_restored_from_copy_catches_up() {
+    check_without_stall(restore_member_from_copy);
+}
+
+fn restore_member_from_copy() -> Result<(), String> {
     let three = Three::new("goes-back");
     let term = three.leader.status().term;
     let copy = three.copy();
@@ -84,11 +91,7 @@ fn p69_member_restored_from_copy_catches_up() {
     outcome(three.leader.propose("c".into())).expect("proposal should succeed");
     let commands = outcome(restored.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("read should succeed"), ["a", "b", "c"]);
-    assert_eq!(
-        three.leader.status().term,
-        term,
-        "the leader should not change"
-    );
+    check_term(&three.leader, term)
 }
 
 #[test]

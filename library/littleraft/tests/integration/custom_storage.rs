@@ -10,7 +10,7 @@ use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
 };
 
-use crate::common::{Journal, Watchdog, outcome, stop, timing};
+use crate::common::{Journal, Watchdog, outcome, stop, test_builder, timing};
 
 /// A storage that passes its restored state through `change`.
 struct Changed {
@@ -40,7 +40,7 @@ impl Storage for Changed {
 
 fn start(storage: &MemoryStorage, change: fn(&mut Opened)) -> Result<Replica<Journal>, StartError> {
     let storage = storage.clone();
-    Replica::<Journal>::builder(1)
+    test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
         .storage(Changed { storage, change })
@@ -136,7 +136,7 @@ fn stopped_replica_releases_its_storage() {
     let _watchdog = Watchdog::new();
     let storage = MemoryStorage::new();
     let snapshots = storage.snapshots();
-    let replica = Replica::builder(1)
+    let replica = test_builder(1)
         .members([(1, "")])
         .storage(Counted(storage, snapshots.clone()))
         .cluster(MemoryCluster::new().link(1))

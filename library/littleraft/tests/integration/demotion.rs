@@ -14,7 +14,7 @@ use littleraft_node::{
 };
 use tempfile::TempDir;
 
-use crate::common::{Journal, members, outcome, stop, timing, until};
+use crate::common::{Journal, members, outcome, stop, test_builder, timing, until};
 
 const NOW: Duration = Duration::from_secs(1_000_000);
 const CLUSTER: u64 = 7;
@@ -255,7 +255,7 @@ struct Source {
 
 impl Source {
     fn new() -> Self {
-        let builder = Replica::builder(1).members(members(1)).timing(timing());
+        let builder = test_builder(1).members(members(1)).timing(timing());
         let replica = builder
             .storage(MemoryStorage::new())
             .start(Journal::default);

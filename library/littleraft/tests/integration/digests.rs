@@ -13,7 +13,7 @@ use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::MemoryStorage;
 use littleraft::{Context, Replica};
 
-use crate::common::{Watchdog, outcome, timing, until};
+use crate::common::{Watchdog, outcome, test_builder, timing, until};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.
@@ -71,7 +71,7 @@ impl TestCluster {
                     transfers.fetch_add(1, Ordering::SeqCst);
                 }
             };
-            let builder = Replica::<Sum>::builder(id)
+            let builder = test_builder::<Sum>(id)
                 .members((1..=count).map(|id| (id, id.to_string())))
                 .timing(timing())
                 .storage(MemoryStorage::new())

@@ -9,10 +9,12 @@ use littleraft::status::State;
 use littleraft::{Builder, Replica};
 use littleraft_tools::recover::inspect_cluster;
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
-    Replica::<Journal>::builder(id)
+    test_builder::<Journal>(id)
         .members(members.to_vec())
         .data_dir(dir.join(id.to_string()))
         .timing(timing())
@@ -265,7 +267,7 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             .iter()
             .map(|member| (member.0, member.1.into()))
             .collect();
-        Replica::builder(1).members(members).data_dir(&place)
+        test_builder(1).members(members).data_dir(&place)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
     let impatient = Timing {

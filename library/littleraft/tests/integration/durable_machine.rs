@@ -16,7 +16,7 @@ use littleraft_engine::{ApplyWork, FullSnapshot, Sessions, StartingReplica};
 use littleraft_node::WalStorage;
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, outcome, stop, timing, until};
+use crate::common::{Dir, Watchdog, outcome, stop, test_builder, timing, until};
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
@@ -25,7 +25,7 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     let logs = [(); 3].map(|()| MemoryStorage::new());
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
-        Replica::<Counter>::builder(id)
+        test_builder::<Counter>(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .timing(timing())
             .options(|options| options.retained_entries = Some(100))
@@ -108,7 +108,7 @@ fn durable_state_machine_restarts_after_compaction() {
     let _watchdog = Watchdog::new();
     let (dir, disk) = (Dir::new("durable-cut"), Disk::default());
     let start = || {
-        Replica::<Counter>::builder(1)
+        test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
             .options(|options| options.retained_bytes = Some(1 << 20))
@@ -151,7 +151,7 @@ fn durable_state_machine_restarts_after_compaction() {
 fn durable_state_machine_respects_retained_bytes() {
     let _watchdog = Watchdog::new();
     let storage = MemoryStorage::new();
-    let replica = Replica::<Counter>::builder(1)
+    let replica = test_builder::<Counter>(1)
         .members([(1, "")])
         .timing(timing())
         .options(|options| options.retained_bytes = Some(1 << 20))
@@ -177,7 +177,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
     let (_watchdog, dir, disk) = (Watchdog::new(), Dir::new("durable-ahead"), Disk::default());
     let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
     let start = |log: &Path| {
-        Replica::<Counter>::builder(1)
+        test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
             .storage(WalStorage::new(log))

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft::Replica;
 use littleraft::cluster::{MemberChange, MemoryCluster};
 use littleraft::config::Timing;
 use littleraft::error::{StopReason, StorageError};
@@ -13,7 +12,9 @@ use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 /// All observed events, each with the id of its replica.
 #[derive(Clone, Default)]
@@ -51,7 +52,7 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
     let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
-        let builder = Replica::<Journal>::builder(*id)
+        let builder = test_builder::<Journal>(*id)
             .members(cluster.clone())
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
@@ -91,13 +92,13 @@ fn panicking_observer_does_not_stop_replica() {
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
         let is_first = *id == 1;
-        let builder = Replica::<Journal>::builder(*id)
+        let builder = test_builder::<Journal>(*id)
             .members(cluster.clone())
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()));
         let builder = builder.observer(move |event| {
             let is_received = matches!(event, Event::Received(..));
-            assert!(!is_first || !is_received, "no observer");
+            assert!(!is_first || !is_received, "injected panic");
         });
         builder
             .start(Journal::default)
@@ -140,7 +141,7 @@ fn disk_full_and_disk_free_are_reported() {
         EventLog::default(),
         Arc::new(AtomicBool::new(false)),
     );
-    let replica = Replica::<Journal>::builder(1)
+    let replica = test_builder::<Journal>(1)
         .members([(1, "one")])
         .storage(FillableStorage(MemoryStorage::new(), full.clone()))
         .cluster(MemoryCluster::new().link(1))
@@ -161,7 +162,7 @@ fn disk_full_and_disk_free_are_reported() {
 fn closed_connection_starts_an_election_and_appears_in_the_status() {
     let (events, hosts) = (EventLog::default(), members(2));
     let builder = |id| {
-        Replica::builder(id)
+        test_builder(id)
             .storage(MemoryStorage::new())
             .observer(events.listener(id))
             .timing(Timing {
@@ -206,7 +207,7 @@ fn stopping_leader_notifies_its_followers() {
     let (events, hub) = (EventLog::default(), MemoryCluster::new());
     let builder = |id| {
         let election = Duration::from_secs(100);
-        Replica::builder(id)
+        test_builder(id)
             .storage(MemoryStorage::new())
             .cluster(hub.link(id))
             .observer(events.listener(id))

@@ -17,9 +17,9 @@ use littleraft::config::Timing;
 use littleraft::error::DecodeError;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId};
-use littleraft::{Builder, Context, Replica};
+use littleraft::{Builder, Context};
 
-use crate::common::{Dir, Watchdog, outcome, response, stop, until};
+use crate::common::{Dir, Watchdog, outcome, response, stop, test_builder, until};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -56,7 +56,7 @@ impl RawStateMachine for Journal {
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory.txt");
 
 fn builder(dir: &Path) -> Builder<Journal> {
-    Replica::builder(1)
+    test_builder(1)
         .members([(1, "one:7001")])
         .bootstrap(|bootstrap| bootstrap.token = "kept".into())
         .data_dir(dir)

@@ -14,7 +14,9 @@ use littleraft::{Builder, Replica};
 use littleraft_node::{Corruption, RepairError, Repairer};
 use littleraft_tools::recover::inspect_cluster;
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 /// The first command, whose text is used to locate it in the log.
 const FIRST: &str = "the first command";
@@ -74,9 +76,7 @@ impl TestCluster {
                     .push(event.to_string());
             }
         };
-        let builder = Replica::builder(id)
-            .data_dir(self.data(id))
-            .repair(self.adjust);
+        let builder = test_builder(id).data_dir(self.data(id)).repair(self.adjust);
         builder.timing(timing()).observer(hear)
     }
 
@@ -587,7 +587,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     symlink("target", dir.0.join("2")).expect("links");
     for (number, fault) in faults.into_iter().enumerate() {
         let data = dir.0.join(number.to_string());
-        let builder = Replica::builder(1).members(members(1)).timing(timing());
+        let builder = test_builder(1).members(members(1)).timing(timing());
         let replica = builder
             .data_dir(&data)
             .start(Journal::default)

@@ -6,12 +6,14 @@ use littleraft::request::ProposeOptions;
 use littleraft::storage::{HardState, Identity, MemoryStorage, Storage, Write};
 use littleraft::{Builder, Replica};
 
-use crate::common::{Journal, TestCluster, await_start, members, outcome, stop, timing};
+use crate::common::{
+    Journal, TestCluster, await_start, members, outcome, stop, test_builder, timing,
+};
 
 type Host = (u64, String);
 
 fn builder(id: u64, token: &str) -> Builder<Journal> {
-    Replica::builder(id)
+    test_builder(id)
         .storage(MemoryStorage::new())
         .timing(timing())
         .bootstrap(|it| it.token = token.into())

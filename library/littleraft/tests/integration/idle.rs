@@ -7,7 +7,7 @@ use littleraft::Replica;
 use littleraft::cluster::{MemberChange, ReplicaId};
 use littleraft::error::{MembersError, ProposeError};
 
-use crate::common::{Dir, Journal, members, outcome, stop, timing, until};
+use crate::common::{Dir, Journal, members, outcome, stop, test_builder, timing, until};
 
 struct Hosts(Dir, Vec<(u64, String)>);
 
@@ -21,7 +21,7 @@ impl Hosts {
     }
 
     fn start(&self, id: u64, token: &str) -> Replica<Journal> {
-        let builder = Replica::builder(id).data_dir(self.0.0.join(id.to_string()));
+        let builder = test_builder(id).data_dir(self.0.0.join(id.to_string()));
         let builder = builder.idle(self.address(id)).timing(timing());
         builder
             .bootstrap(|it| it.token = token.into())

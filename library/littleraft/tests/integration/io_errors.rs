@@ -14,7 +14,7 @@ use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, TIMEOUT, Watchdog, outcome, stop, timing, until};
+use crate::common::{Dir, Watchdog, outcome, stop, test_builder, timing, until};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -93,21 +93,18 @@ impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
         let builder = builder.timing(timing()).storage(self.log.clone());
-        builder
-            .options(|options| options.timeout = TIMEOUT)
-            .start_any(crate::common::prepared(machine))
-            .unwrap()
+        builder.start_any(crate::common::prepared(machine)).unwrap()
     }
 
     fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
-        let builder = Replica::builder(1).members([(1, "")]).data_dir(&dir.0);
+        let builder = test_builder(1).members([(1, "")]).data_dir(&dir.0);
         let replica = self.start(builder.cluster(MemoryCluster::new().link(1)));
         outcome(replica.read(|_| ())).unwrap();
         replica
     }
 
     fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
-        let builder = Replica::builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
+        let builder = test_builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
         let builder = builder
             .options(|options| options.retained_entries = Some(10))
             .options(|options| options.cache_bytes = 1 << 20);

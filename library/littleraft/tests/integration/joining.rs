@@ -5,7 +5,9 @@ use littleraft::cluster::{MemberChange, MemoryCluster, ReplicaId};
 use littleraft::error::StartError;
 use littleraft::{Builder, Replica};
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 type Members = Vec<(u64, String)>;
 
@@ -23,7 +25,7 @@ fn on_each_transport(name: &str, test: impl Fn(&Hosts)) {
 }
 
 fn builder(id: u64, hosts: &Hosts) -> Builder<Journal> {
-    let builder = Replica::builder(id)
+    let builder = test_builder(id)
         .data_dir(hosts.dir.0.join(id.to_string()))
         .timing(timing());
     match &hosts.hub {

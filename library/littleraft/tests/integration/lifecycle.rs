@@ -18,7 +18,9 @@ use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Cluster, Context, Replica};
 
-use crate::common::{Dir, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 const FIRST: &str = "the first command";
 
@@ -123,7 +125,7 @@ impl RawStateMachine for Tally {
             Fault::None => {}
             Fault::CorruptApply => return Err(corrupt()),
             Fault::CorruptCommit => self.fault = fault,
-            Fault::Panic => panic!("injected"),
+            Fault::Panic => panic!("injected panic"),
             Fault::Diverge => self.count += 1000,
         }
         self.count += 1;
@@ -204,7 +206,7 @@ impl Three {
         } else {
             Arc::default()
         };
-        let builder = Replica::builder(id)
+        let builder = test_builder(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .options(|options| options.catch_up_bytes = 0)
@@ -555,7 +557,7 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
 
 #[test]
 fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
-    let builder = Replica::builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
+    let builder = test_builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
     let started = builder
         .storage(MemoryStorage::new())
         .start_durable(|dir| Tally::open(dir, &Arc::default()))

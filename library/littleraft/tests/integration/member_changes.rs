@@ -5,7 +5,9 @@ use littleraft::cluster::{MemberChange, Membership};
 use littleraft::error::{MembersError, StopReason};
 use littleraft::storage::{MemoryStorage, Storage};
 
-use crate::common::{Dir, Journal, TestCluster, await_start, members, outcome, timing, until};
+use crate::common::{
+    Dir, Journal, TestCluster, await_start, members, outcome, test_builder, timing, until,
+};
 
 fn voters(membership: &Membership) -> Vec<u64> {
     membership.voters().map(|id| id.0).collect()
@@ -14,7 +16,7 @@ fn voters(membership: &Membership) -> Vec<u64> {
 /// Starts a new replica, which becomes a member once it is added.
 fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
     let cluster = test_cluster.at(test_cluster.leader()).status().cluster_id;
-    let builder = Replica::builder(id)
+    let builder = test_builder(id)
         .members([(id, id.to_string())])
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
         .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
@@ -83,7 +85,7 @@ fn follower_can_remove_itself() {
 #[test]
 fn empty_change_zero_id_and_bad_address_are_rejected() {
     let dir = Dir::new("no-change");
-    let builder = Replica::builder(1).members(members(1)).timing(timing());
+    let builder = test_builder(1).members(members(1)).timing(timing());
     let replica = builder
         .data_dir(&dir.0)
         .start(Journal::default)

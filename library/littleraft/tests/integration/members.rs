@@ -12,11 +12,11 @@ use littleraft::error::{ProposeError, StopReason};
 use littleraft::status::State;
 
 use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, stop, timing, until,
+    Dir, Journal, TestCluster, await_start, members, outcome, stop, test_builder, timing, until,
 };
 
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = test_builder(id).members(members.to_vec());
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder
         .start(Journal::default)
@@ -25,7 +25,7 @@ fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal>
 }
 
 fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = Replica::builder(id)
+    let builder = test_builder(id)
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
@@ -163,7 +163,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
 
 #[test]
 fn invalid_changes_are_rejected_with_reason() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::stable(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = until("the data directories are bound", || {
@@ -251,7 +251,7 @@ fn initial_member_moves_to_new_address() {
     let change = MemberChange::new().set_address(3, &there);
     outcome(first.change_members(change)).expect("a majority should be up");
     outcome(second.propose("x".into())).expect("proposal should succeed");
-    let third = Replica::builder(3)
+    let third = test_builder(3)
         .members(initial_members.clone())
         .listen(&there);
     let third = third.data_dir(dir.0.join("3")).timing(timing());

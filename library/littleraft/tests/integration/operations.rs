@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use littleraft::Replica;
 use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
 use littleraft::storage::MemoryStorage;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, timing};
+use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, test_builder, timing};
 
 fn timeout(time: Duration) -> ProposeOptions {
     ProposeOptions::new().timeout(time)
@@ -57,7 +56,7 @@ fn command_without_leader_times_out() {
 #[test]
 fn stop_completes_all_pending_operations() {
     let _watchdog = Watchdog::new();
-    let alone = Replica::builder(1).members([(1, "1"), (2, "2")]);
+    let alone = test_builder(1).members([(1, "1"), (2, "2")]);
     let alone = alone.storage(MemoryStorage::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
     let replica = replica

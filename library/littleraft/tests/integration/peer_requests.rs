@@ -10,10 +10,12 @@ use littleraft::status::PeerProbe;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Cluster, Replica};
 
-use crate::common::{Journal, TIMEOUT, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Journal, TIMEOUT, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 fn builder<M: RawStateMachine>(id: u64, members: &[(u64, String)]) -> Builder<M> {
-    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = test_builder(id).members(members.to_vec());
     builder.storage(MemoryStorage::new()).timing(timing())
 }
 

@@ -12,7 +12,7 @@ use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, outcome, prepared, response, stop, timing, until,
+    Dir, Journal, Watchdog, outcome, prepared, response, stop, test_builder, timing, until,
 };
 
 /// Replicas with data directories.
@@ -34,10 +34,9 @@ impl TestCluster {
     }
 
     fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
-        Replica::builder(id)
+        test_builder(id)
             .members((1..=self.count).map(|id| (id, format!("place {id}"))))
             .timing(timing())
-            .options(|options| options.timeout = TIMEOUT)
             .data_dir(self.dir.0.join(id.to_string()))
             .cluster(self.hub.link(id))
     }
@@ -106,7 +105,7 @@ impl RawStateMachine for Fragile {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
         let count = self.0.apply(command.clone(), context)?;
-        assert_ne!(command, "panic");
+        assert_ne!(command, "panic", "injected panic");
         Ok(count)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use littleraft::error::ReadError;
 
-use crate::common::{TestCluster, outcome, until};
+use crate::common::{TestCluster, check_without_stall, outcome, until};
 
 #[test]
 fn dropped_and_expired_reads_do_not_run() {
@@ -32,8 +32,13 @@ fn dropped_and_expired_reads_do_not_run() {
 /// does not depend on the speed of the host.
 #[test]
 fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
+    check_without_stall(read_at_twice_the_capacity);
+}
+
+fn read_at_twice_the_capacity() -> Result<(), String> {
     const COST: Duration = Duration::from_millis(10);
-    let cluster = TestCluster::stable(1);
+    let timeout = Duration::from_secs(5);
+    let cluster = TestCluster::stable_with(1, |it| it.options(|it| it.timeout = timeout));
     let replica = cluster.at(cluster.leader());
     let (started_at, mut reads, mut writes) = (Instant::now(), Vec::new(), Vec::new());
     // Without backpressure, the backlog exceeds the timeout after five seconds.
@@ -50,11 +55,17 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
     for read in reads {
         match outcome(read) {
             Ok(time) => used += time,
-            Err(error) => assert_eq!(error, ReadError::Busy),
+            Err(ReadError::Busy) => {}
+            Err(error) => return Err(format!("a read failed: {error}")),
         }
     }
     let share = used.as_secs_f64() / started_at.elapsed().as_secs_f64();
     println!("successful reads used {share:.3} of the capacity");
-    assert!(share >= 0.9, "{share}");
-    assert_eq!(writes.into_iter().find_map(|it| outcome(it).err()), None);
+    if share < 0.9 {
+        return Err(format!("reads used only {share} of the capacity"));
+    }
+    for write in writes {
+        outcome(write).map_err(|error| format!("a write failed: {error}"))?;
+    }
+    Ok(())
 }

@@ -6,12 +6,16 @@ use std::time::Duration;
 use littleraft::Builder;
 use littleraft::config::Timing;
 use littleraft::error::{ProposeError, ReadError, UnknownCause};
+use littleraft::request::ProposeOptions;
 
-use crate::common::{Journal, TestCluster, outcome, until};
+use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, until};
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
-    let test_cluster = TestCluster::stable(3);
+    // The last read waits for this timeout.
+    let test_cluster = TestCluster::stable_with(3, |builder| {
+        builder.options(|options| options.timeout = Duration::from_secs(5))
+    });
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     for number in 1..=50 {
         outcome(test_cluster.at(leader).propose(format!("{number}").into()))
@@ -97,10 +101,9 @@ fn lease_read_needs_no_round_trip() {
         election: Duration::from_secs(2),
     };
     let leases = |builder: Builder<Journal>| {
-        let builder = builder.timing(slow).options(|options| {
+        builder.timing(slow).options(|options| {
             (options.lease_duration, options.clock_drift) = (Some(longest), drift)
-        });
-        builder.options(|options| options.timeout = Duration::from_secs(20))
+        })
     };
     let mut test_cluster = TestCluster::with(3, leases);
     let leader = until("a leader", || {
@@ -136,6 +139,8 @@ fn read_after_blocked_command_times_out() {
         builder.options(|options| options.timeout = Duration::from_millis(500))
     };
     test_cluster.start_with(1, machine, soon);
+    // Otherwise, the command could time out before the election.
+    test_cluster.leader();
     let stuck = test_cluster.at(1).propose("stuck".into());
     until("the state machine is blocked", || {
         is_stuck.load(Ordering::SeqCst).then_some(())
@@ -147,5 +152,7 @@ fn read_after_blocked_command_times_out() {
         Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
     hangs.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(2));
+    let options = ProposeOptions::new().timeout(TIMEOUT);
+    let proposed = test_cluster.at(1).propose_with("on".into(), options);
+    assert_eq!(response(proposed), Ok(2));
 }

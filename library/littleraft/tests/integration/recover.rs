@@ -13,7 +13,9 @@ use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 type Members = [(u64, String)];
 
@@ -22,7 +24,7 @@ fn dir(of: &Dir, id: u64) -> PathBuf {
 }
 
 fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
-    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = test_builder(id).members(members.to_vec());
     let builder = builder
         .data_dir(dir(at, id))
         .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)));
@@ -143,7 +145,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
             fs::remove_dir_all(dir(&at, 2)).expect("delete should succeed");
             known.push(old[1].clone());
         }
-        let builder = Replica::<Journal>::builder(id)
+        let builder = test_builder::<Journal>(id)
             .members(known.clone())
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
@@ -167,7 +169,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
 
     // The members keep their state after a restart with the same settings.
     let first = journal(1, old, &at);
-    let builder = Replica::<Journal>::builder(4)
+    let builder = test_builder::<Journal>(4)
         .members(known)
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
@@ -385,7 +387,7 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let said = rejection(&dir(&at, 1));
     assert!(said.contains("is already the only voter"), "{said}");
 
-    let builder = Replica::<Journal>::builder(2)
+    let builder = test_builder::<Journal>(2)
         .members(everybody[..2].to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder

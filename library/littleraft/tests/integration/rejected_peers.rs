@@ -7,10 +7,12 @@ use std::time::Duration;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::{Builder, Replica};
 
-use crate::common::{Dir, Journal, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
-    let builder = Replica::<Journal>::builder(id).members(members.to_vec());
+    let builder = test_builder::<Journal>(id).members(members.to_vec());
     builder.data_dir(dir.join(id.to_string())).timing(timing())
 }
 

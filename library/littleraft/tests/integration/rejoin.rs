@@ -5,7 +5,9 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, await_start, members, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+};
 use littleraft::cluster::{Inbox, MemoryCluster, Message, Reply};
 use littleraft::config::BootstrapOptions;
 use littleraft::error::{ReadError, StartError, StopReason};
@@ -39,7 +41,7 @@ impl Hosts {
     }
 
     fn builder(&self, id: u64) -> Builder<Counter> {
-        Replica::builder(id).data_dir(self.log(id)).timing(timing())
+        test_builder(id).data_dir(self.log(id)).timing(timing())
     }
 
     fn of_three(&self, id: u64) -> Builder<Counter> {
@@ -222,7 +224,7 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     let hosts = Hosts::new("rejoin-witness");
     let witnesses = |bootstrap: &mut BootstrapOptions| bootstrap.witnesses = vec![3.into()];
     let full = |id| hosts.of_three(id).bootstrap(witnesses);
-    let witness = Replica::builder(3).members(hosts.members.clone());
+    let witness = test_builder(3).members(hosts.members.clone());
     let witness = witness.data_dir(hosts.log(3)).timing(timing());
     let witness = witness
         .bootstrap(witnesses)

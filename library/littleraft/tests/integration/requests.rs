@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::common::{Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, stop, timing, until};
+use crate::common::{
+    Dir, Journal, TIMEOUT, Watchdog, await_start, outcome, stop, test_builder, timing, until,
+};
 use littleraft::cluster::{Inbox, MemberChange, MemoryCluster, Message, Reply, Role};
 use littleraft::error::{StartError, TransferError};
 use littleraft::raw::{Bytes, RawStateMachine};
@@ -102,7 +104,7 @@ fn without_requests(link: impl Cluster) -> impl Cluster {
 }
 
 fn builder<M: RawStateMachine>(id: u64, hub: &MemoryCluster) -> Builder<M> {
-    let builder = Replica::builder(id).storage(MemoryStorage::new());
+    let builder = test_builder(id).storage(MemoryStorage::new());
     builder.cluster(hub.link(id)).timing(timing())
 }
 
@@ -275,7 +277,7 @@ fn lost_state_is_fetched_over_a_custom_transport() {
         Dir::new("custom-repair"),
     );
     let start = |id: u64| {
-        let builder = Replica::builder(id).members(MEMBERS).timing(timing());
+        let builder = test_builder(id).members(MEMBERS).timing(timing());
         let builder = builder.data_dir(dir.0.join(id.to_string()));
         builder
             .cluster(hub.link(id))

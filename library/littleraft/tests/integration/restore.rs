@@ -12,7 +12,7 @@ use littleraft_tools::recover::inspect_cluster;
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, members, outcome, stop, timing};
+use crate::common::{Dir, Watchdog, members, outcome, stop, test_builder, timing};
 
 const TOKEN: &str = "ours";
 const STATE: u64 = 1_000;
@@ -41,7 +41,7 @@ fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, 
 }
 
 fn start(id: u64, members: &[(u64, String)], at: &Dir, disk: &Disk) -> Replica<Counter> {
-    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = test_builder(id).members(members.to_vec());
     let builder = builder
         .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
         .data_dir(dir(at, id));
@@ -89,7 +89,7 @@ fn p59_restored_state_reaches_initial_and_new_members() {
     assert_eq!(test_cluster[2].status().cluster_id, restored[0].1);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
-    let builder = Replica::<Counter>::builder(4)
+    let builder = test_builder::<Counter>(4)
         .members(everybody.clone())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
@@ -113,7 +113,7 @@ fn p59_members_restored_from_different_states_reject_each_other() {
     let _watchdog = Watchdog::new();
     let at = Dir::new("restore-others");
     let everybody = members(3);
-    let builder = Replica::builder(1).members(everybody.clone());
+    let builder = test_builder(1).members(everybody.clone());
     let builder = builder
         .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
         .data_dir(dir(&at, 1));

@@ -12,11 +12,10 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::common::{TIMEOUT, outcome, stop, timing};
+use crate::common::{TIMEOUT, outcome, stop, test_builder, timing};
 
 fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
-    let builder = Replica::builder(1).members([(1, "")]).timing(timing());
-    let builder = builder.options(|options| options.timeout = TIMEOUT);
+    let builder = test_builder(1).members([(1, "")]).timing(timing());
     builder
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
@@ -97,13 +96,13 @@ struct Fragile<const VERIFY: bool> {
 }
 
 fn serialize_defect<S: Serializer>(defect: &Option<Defect>, out: S) -> Result<S::Ok, S::Error> {
-    assert_ne!(*defect, Some(Defect::SerializePanics));
+    assert_ne!(*defect, Some(Defect::SerializePanics), "injected panic");
     defect.serialize(out)
 }
 
 impl<const VERIFY: bool> Clone for Fragile<VERIFY> {
     fn clone(&self) -> Self {
-        assert_ne!(self.defect, Some(Defect::ClonePanics));
+        assert_ne!(self.defect, Some(Defect::ClonePanics), "injected panic");
         let post = self.post.clone();
         Self { post, ..*self }
     }

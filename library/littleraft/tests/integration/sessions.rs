@@ -10,7 +10,7 @@ use littleraft::storage::MemoryStorage;
 use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop};
+use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop, test_builder};
 
 fn under(request_id: RequestId) -> ProposeOptions {
     ProposeOptions::new().request_id(request_id)
@@ -61,7 +61,7 @@ fn p56_durable_state_machine_persists_sessions() {
     let _watchdog = Watchdog::new();
     let (hub, storage, disk) = (MemoryCluster::new(), MemoryStorage::new(), Disk::default());
     let start = || {
-        Replica::<Counter>::builder(1)
+        test_builder::<Counter>(1)
             .members([(1, "")])
             .storage(storage.clone())
             .cluster(hub.link(1))
@@ -110,7 +110,7 @@ impl RawStateMachine for Mute {
 #[test]
 fn sessions_require_a_response_encoding() {
     let _watchdog = Watchdog::new();
-    let replica = Replica::<Mute>::builder(1)
+    let replica = test_builder::<Mute>(1)
         .members([(1, "")])
         .storage(MemoryStorage::new())
         .cluster(MemoryCluster::new().link(1))

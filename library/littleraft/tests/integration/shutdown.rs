@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread;
 
-use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, until};
+use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, test_builder, until};
+use littleraft::Cluster;
 use littleraft::cluster::{Inbox, MemoryCluster, Message};
 use littleraft::storage::MemoryStorage;
-use littleraft::{Cluster, Replica};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]
@@ -75,7 +75,7 @@ impl Cluster for Unstartable {
 #[test]
 fn panic_in_transport_start_reaches_caller() {
     let _watchdog = Watchdog::new();
-    let builder = Replica::<Journal>::builder(1)
+    let builder = test_builder::<Journal>(1)
         .members([(1, "")])
         .storage(MemoryStorage::new())
         .cluster(Unstartable);
@@ -88,7 +88,7 @@ fn panic_in_transport_start_reaches_caller() {
 fn failed_second_start_leaves_the_running_replica_connected() {
     let (hub, dir) = (MemoryCluster::new(), Dir::new("second-start"));
     let start = |id: u64| {
-        Replica::builder(id)
+        test_builder(id)
             .members([(1, "a"), (2, "b")])
             .data_dir(dir.0.join(id.to_string()))
             .cluster(hub.link(id))

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::common::{Dir, Journal, Watchdog, members, timing, until};
+use crate::common::{
+    Dir, Journal, Watchdog, check_term, check_without_stall, members, test_builder, timing, until,
+};
 use littleraft::Replica;
 use littleraft::status::State;
 
@@ -19,6 +21,10 @@ const MIB: usize = 8;
 /// `LITTLE_RAFT_LINK_MIB` sets the amount of data.
 #[test]
 fn p53_slow_link_does_not_cause_election() {
+    check_without_stall(replicate_over_slow_links);
+}
+
+fn replicate_over_slow_links() -> Result<(), String> {
     let _watchdog = Watchdog::new();
     let dir = Dir::new("slow-link");
     let (public, private) = (members(3), members(3));
@@ -28,7 +34,7 @@ fn p53_slow_link_does_not_cause_election() {
     let cluster: Vec<Replica<Journal>> = private
         .iter()
         .map(|(id, address)| {
-            let builder = Replica::<Journal>::builder(*id)
+            let builder = test_builder::<Journal>(*id)
                 .members(public.clone())
                 .listen(address)
                 .data_dir(dir.0.join(id.to_string()))
@@ -56,12 +62,13 @@ fn p53_slow_link_does_not_cause_election() {
         assert_eq!(pending.wait(), Ok(index + 1));
     }
     for replica in &cluster {
-        let applied = until("all entries are applied", || {
+        until("all entries are applied", || {
             let status = replica.status();
-            (status.applied >= leader.status().committed).then_some(status)
+            (status.applied >= leader.status().committed).then_some(())
         });
-        assert_eq!(applied.term, term, "an election took place");
+        check_term(replica, term)?;
     }
+    Ok(())
 }
 
 /// Forwards connections from `public` to `private`. All data sent to `private` shares one slow

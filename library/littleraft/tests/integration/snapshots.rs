@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use littleraft::cluster::MemoryCluster;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use littleraft::storage::{MemoryStorage, Storage};
-use littleraft::{Builder, Context, Replica};
+use littleraft::{Builder, Context};
 
-use crate::common::{Watchdog, outcome, stop, until};
+use crate::common::{Watchdog, outcome, stop, test_builder, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -55,7 +55,7 @@ impl Snapshot for Counter {
 }
 
 fn alone(storage: &MemoryStorage) -> Builder<Counter> {
-    Replica::<Counter>::builder(1)
+    test_builder::<Counter>(1)
         .members([(1, "")])
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))

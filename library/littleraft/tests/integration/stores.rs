@@ -16,7 +16,9 @@ use littleraft::{Builder, Context, Replica, testing};
 use littleraft_tools::restore::{Restoration, restore_cluster};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Dir, Journal, await_start, outcome, response, stop, timing, until};
+use crate::common::{
+    Dir, Journal, await_start, outcome, response, stop, test_builder, timing, until,
+};
 
 /// Makes `commit` fail, which is equivalent to a crash after the command's own transaction.
 const CRASH: u64 = 1_000_000;
@@ -172,7 +174,7 @@ impl Hosts {
     }
 
     fn builder<M: raw::RawStateMachine>(&self, id: u64) -> Builder<M> {
-        let builder = Replica::builder(id).data_dir(self.0.0.join(id.to_string()));
+        let builder = test_builder(id).data_dir(self.0.0.join(id.to_string()));
         let builder = builder.cluster(self.1.link(id)).timing(timing());
         match id {
             1 => builder.members([(1, 1)]),
@@ -190,7 +192,7 @@ impl Hosts {
     }
 
     fn idle(&self, id: u64) -> Builder<Store> {
-        let builder = Replica::builder(id).data_dir(self.0.0.join(id.to_string()));
+        let builder = test_builder(id).data_dir(self.0.0.join(id.to_string()));
         builder.cluster(self.1.link(id)).timing(timing()).idle(id)
     }
 

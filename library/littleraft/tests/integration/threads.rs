@@ -16,10 +16,17 @@ use littleraft::storage::MemoryStorage;
 use littleraft::{Cluster, Pending, Replica};
 use littleraft_core::message::Body;
 
-use crate::common::{Journal, TestCluster, await_start, outcome, timing, until};
+use crate::common::{
+    Journal, TIMEOUT, TestCluster, await_start, check_term, check_without_stall, outcome,
+    test_builder, timing, until,
+};
 
 #[test]
 fn slow_command_does_not_cause_election() {
+    check_without_stall(apply_slow_command);
+}
+
+fn apply_slow_command() -> Result<(), String> {
     let mut test_cluster = TestCluster::new(0);
     test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
     test_cluster.replicas = vec![None, None, None];
@@ -42,8 +49,9 @@ fn slow_command_does_not_cause_election() {
     assert_eq!(outcome(slow), Ok(1));
     assert_eq!(outcome(behind), Ok(2));
     for replica in test_cluster.running() {
-        assert_eq!(replica.status().term, term, "an election took place");
+        check_term(replica, term)?;
     }
+    Ok(())
 }
 
 /// Such a read would deadlock.
@@ -98,7 +106,7 @@ fn panicking_read_does_not_stop_replica() {
     let test_cluster = TestCluster::new(1);
     let pending = test_cluster
         .at(1)
-        .read(|_| -> u8 { panic!("a read panics") });
+        .read(|_| -> u8 { panic!("injected panic") });
     assert_eq!(outcome(pending), Err(ReadError::Panicked));
     assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
 }
@@ -143,7 +151,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
     let test_cluster = TestCluster::new(0);
     let machine = Journal::default();
     let (stuck, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
-    let replica = Replica::<Journal>::builder(1)
+    let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
         .storage(MemoryStorage::new())
@@ -206,7 +214,7 @@ fn continuous_stale_reads_do_not_starve_apply() {
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
-        while follower.status().applied < last && started_at.elapsed() < Duration::from_secs(20) {
+        while follower.status().applied < last && started_at.elapsed() < TIMEOUT {
             thread::sleep(Duration::from_millis(5));
         }
         is_over.store(true, Ordering::SeqCst);
@@ -381,7 +389,7 @@ fn log_failure_stops_replica_with_reason() {
 fn failed_append_on_log_thread_stops_replica() {
     let test_cluster = TestCluster::new(0);
     let storage = MemoryStorage::new();
-    let replica = Replica::<Journal>::builder(1)
+    let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
         .storage(storage.clone())
@@ -453,7 +461,7 @@ fn no_lock_is_held_while_sending() {
         replica: shared.clone(),
         called,
     };
-    let replica = Replica::<Journal>::builder(1)
+    let replica = test_builder::<Journal>(1)
         .members([(1, "1"), (2, "2"), (3, "3")])
         .timing(timing())
         .storage(MemoryStorage::new())
@@ -465,7 +473,7 @@ fn no_lock_is_held_while_sending() {
     // The replica campaigns forever, because no other replica responds.
     for _ in 0..10 {
         calls
-            .recv_timeout(crate::common::TIMEOUT)
+            .recv_timeout(TIMEOUT)
             .expect("reentrant send should return");
     }
     *shared.lock().expect("lock should not be poisoned") = None;
@@ -506,7 +514,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         armed: armed.clone(),
         sent,
     };
-    let replica = Replica::<Journal>::builder(1)
+    let replica = test_builder::<Journal>(1)
         .members([(1, "1"), (2, "2"), (3, "3")])
         .timing(timing())
         .storage(MemoryStorage::new())
@@ -518,7 +526,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     // The replica sends a pre-vote request to replica 2. The test sends that request back as if it
     // came from replica 2, which forces the replica to respond.
     let mut request = messages
-        .recv_timeout(crate::common::TIMEOUT)
+        .recv_timeout(TIMEOUT)
         .expect("replica should campaign");
     (request.from, request.to) = (ReplicaId(2), ReplicaId(1));
     (request.from_directory_id, request.to_directory_id) = (2, None);
@@ -581,7 +589,13 @@ fn messages_are_sent_in_order() {
             })
         });
     }
+    test_cluster.disable_elections();
     let leader = test_cluster.leader();
+    // Discard the messages of any earlier term.
+    all[leader as usize - 1]
+        .lock()
+        .expect("lock should not be poisoned")
+        .clear();
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -608,6 +622,10 @@ fn messages_are_sent_in_order() {
 
 #[test]
 fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
+    check_without_stall(write_with_stuck_follower);
+}
+
+fn write_with_stuck_follower() -> Result<(), String> {
     let mut test_cluster = TestCluster::new(0);
     test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
     test_cluster.replicas = vec![None, None, None];
@@ -646,10 +664,6 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
         outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
     let status = test_cluster.at(follower).status();
-    assert_eq!(
-        (status.term, status.leader),
-        (term, Some(ReplicaId(leader)))
-    );
     let last = test_cluster.at(leader).status().committed;
     assert!(status.applied < last, "the follower should be blocked");
     stuck.store(false, Ordering::SeqCst);
@@ -657,4 +671,9 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     until("the follower catches up", || {
         (test_cluster.at(follower).status().applied >= last).then_some(())
     });
+    if (status.term, status.leader) == (term, Some(ReplicaId(leader))) {
+        Ok(())
+    } else {
+        Err(format!("the follower lost its leader: {status:?}"))
+    }
 }

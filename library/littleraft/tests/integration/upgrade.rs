@@ -10,7 +10,7 @@ use littleraft::storage::MemoryStorage;
 use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{TIMEOUT, Watchdog, outcome, stop, timing, until};
+use crate::common::{Watchdog, outcome, stop, test_builder, timing, until};
 
 /// A state machine that stores numbers.
 #[derive(Default, Serialize, Deserialize)]
@@ -65,10 +65,9 @@ impl Cluster {
     }
 
     fn start<M: StateMachine + Default>(&self, id: u64) -> Replica<M> {
-        Replica::builder(id)
+        test_builder(id)
             .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
-            .options(|options| options.timeout = TIMEOUT)
             .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::from_millis(50))
             .storage(self.storages[id as usize - 1].clone())
             .cluster(self.hub.link(id))

@@ -20,13 +20,14 @@ use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, timing, until,
+    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, test_builder, timing,
+    until,
 };
 
 const WITNESS: u64 = 3;
 
 fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
-    let builder = Replica::builder(id).members(members.to_vec());
+    let builder = test_builder(id).members(members.to_vec());
     let builder = builder
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
         .timing(timing());
@@ -201,7 +202,7 @@ impl Three {
 }
 
 fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
-    let builder = Replica::builder(id).members((1..=3).map(|id| (id, id.to_string())));
+    let builder = test_builder(id).members((1..=3).map(|id| (id, id.to_string())));
     let builder = builder
         .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
         .timing(timing());
@@ -226,7 +227,7 @@ fn witness_supplies_entries_that_only_it_has() {
 }
 
 fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
-    let joiner = Replica::builder(id)
+    let joiner = test_builder(id)
         .members((1..=4).map(|id| (id, id.to_string())))
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let joiner = joiner
@@ -286,8 +287,7 @@ fn witness_cannot_become_leader_or_only_voter() {
 
 #[test]
 fn inconsistent_witness_settings_are_rejected() {
-    let three =
-        |id| Replica::<Journal>::builder(id).members((1..=3).map(|id| (id, id.to_string())));
+    let three = |id| test_builder::<Journal>(id).members((1..=3).map(|id| (id, id.to_string())));
     let in_memory = |builder: Builder<Journal>| {
         let hub = MemoryCluster::new();
         builder.storage(MemoryStorage::new()).cluster(hub.link(1))
@@ -315,7 +315,7 @@ fn inconsistent_witness_settings_are_rejected() {
             "all members are witnesses",
         ),
         (
-            Replica::builder(1)
+            test_builder(1)
                 .members([(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")])
                 .start_witness()
                 .and_then(await_start)
@@ -344,7 +344,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
     stop([full(1, &members, &dir.0)]);
     outcome(witness(&members, &dir.0).stop()).expect("witness should stop cleanly");
     let at = |id: u64| {
-        Replica::builder(id)
+        test_builder(id)
             .members(members.to_vec())
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
             .data_dir(dir.0.join(id.to_string()))
@@ -358,7 +358,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
         "{error}"
     );
-    let builder = Replica::builder(1)
+    let builder = test_builder(1)
         .members(members.to_vec())
         .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
     let error = builder
@@ -408,7 +408,7 @@ fn replica_added_with_wrong_kind_stops() {
 fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");
     let builder = || {
-        let builder = Replica::builder(WITNESS)
+        let builder = test_builder(WITNESS)
             .members((1..=3).map(|id| (id, id.to_string())))
             .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
         let builder = builder
