@@ -100,7 +100,7 @@ fn full_queue_drops_appends_and_reports_peer() {
     let (one, two) = (
         listen_with(Options {
             max_queue_bytes: 1 << 20,
-            stall_timeout: Duration::from_secs(60),
+            stall_timeout: NEVER,
             ..Options::default()
         }),
         listen(),
@@ -226,7 +226,7 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
     }
     let options = Options {
         max_queue_bytes: 200 << 20,
-        stall_timeout: Duration::from_secs(60),
+        stall_timeout: NEVER,
         ..Options::default()
     };
     let (one, two) = (listen_with(options), listen());
@@ -264,7 +264,7 @@ impl Way {
     fn between_two() -> (End, End, Self) {
         let options = Options {
             // The handshake timeout must not close connections in this test.
-            handshake_timeout: Duration::from_secs(60),
+            handshake_timeout: NEVER,
             ..Options::default()
         };
         let (one, two) = (listen_with(options.clone()), listen_with(options));

@@ -17,6 +17,7 @@ use littleraft_net::Options;
 fn pair_with_proxy() -> (End, End, Arc<AtomicUsize>) {
     let options = Options {
         stall_timeout: Duration::from_secs(3),
+        idle_timeout: NEVER,
         ..Options::default()
     };
     let (one, mut two) = pair(options);
@@ -84,7 +85,7 @@ fn slow_and_idle_connections_are_kept() {
 #[test]
 fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
     let (one, two) = pair(Options {
-        idle_timeout: 10 * TIMEOUT,
+        idle_timeout: NEVER,
         ..Options::default()
     });
     two.send(&one.address, read(2, 1, 1));

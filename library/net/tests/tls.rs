@@ -6,7 +6,6 @@ mod common;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::time::Duration;
 use std::{fs, thread};
 
 use bytes::Bytes;
@@ -134,16 +133,15 @@ fn rotated_certificates_apply_to_new_connections() {
     let own = before.issue("own");
     let one = listen().secured_by(tls(&own, &before));
     let one = start(one);
-    let wait = Duration::from_secs(20);
     let old = tls(&before.issue("client"), &before);
     let new = tls(&after.issue("client"), &after);
-    Caller::dial(&one.address, wait, old.as_ref()).unwrap();
-    assert!(Caller::dial(&one.address, wait, new.as_ref()).is_err());
+    Caller::dial(&one.address, TIMEOUT, old.as_ref()).unwrap();
+    assert!(Caller::dial(&one.address, TIMEOUT, new.as_ref()).is_err());
     let issued = after.issue("own");
     fs::copy(issued.certificate, &own.certificate).unwrap();
     fs::copy(issued.key, &own.key).unwrap();
     fs::copy(after.certificate(), before.certificate()).unwrap();
-    Caller::dial(&one.address, wait, new.as_ref()).unwrap();
+    Caller::dial(&one.address, TIMEOUT, new.as_ref()).unwrap();
 }
 
 #[test]

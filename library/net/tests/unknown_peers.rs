@@ -11,16 +11,9 @@ use common::*;
 use littleraft_core::Codec;
 use littleraft_net::{Caller, ConnectionPool, Options, WIRE_VERSION};
 
-/// Returns short timeouts. Only tests of these timeouts use them, because they can also end a valid
-/// handshake on a loaded host.
-fn strict() -> Options {
-    Options {
-        handshake_timeout: Duration::from_millis(300),
-        frame_timeout: Duration::from_millis(300),
-        max_frame_bytes: 1 << 20,
-        ..Options::default()
-    }
-}
+/// A short timeout. A test sets only the timeout that it checks, because a short one can also end a
+/// valid handshake on a loaded host.
+const SHORT: Duration = Duration::from_millis(300);
 
 /// Encodes a greeting as specified in FORMAT.md.
 fn greeting(version: u16) -> BytesMut {
@@ -58,7 +51,7 @@ fn is_welcomed(stream: &mut TcpStream) {
 }
 
 fn ends(mut stream: TcpStream) {
-    if let Err(error) = stream.set_read_timeout(Some(Duration::from_secs(10))) {
+    if let Err(error) = stream.set_read_timeout(Some(TIMEOUT)) {
         // macOS rejects socket options once the connection has been reset.
         assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);
     }
@@ -70,13 +63,16 @@ fn ends(mut stream: TcpStream) {
 
 /// Returns the endpoint under test, and a well-behaved peer.
 fn host() -> (End, End) {
-    host_with(Options {
-        max_frame_bytes: 1 << 20,
-        ..Options::default()
-    })
+    host_with(|_| {})
 }
 
-fn host_with(options: Options) -> (End, End) {
+fn host_with(change: fn(&mut Options)) -> (End, End) {
+    let mut options = Options {
+        max_frame_bytes: 1 << 20,
+        idle_timeout: NEVER,
+        ..Options::default()
+    };
+    change(&mut options);
     let (two, three) = (listen_with(options), listen());
     let two = start(two);
     let three = start(three);
@@ -84,11 +80,17 @@ fn host_with(options: Options) -> (End, End) {
 }
 
 fn still_works((two, three): &(End, End)) {
-    three.send(&two.address, read(3, 2, 99));
-    two.recorder.wait("a valid message", |record| {
-        record.messages.contains(&read(3, 2, 99)).then_some(())
+    let valid = read(3, 2, 99);
+    // A message can be lost if its handshake times out.
+    until("a valid message arrives", || {
+        three.send(&two.address, valid.clone());
+        two.recorder.with(|record| record.messages.contains(&valid))
     });
-    assert_eq!(two.recorder.with(|record| record.messages.len()), 1);
+    let messages = two.recorder.with(|record| record.messages.clone());
+    assert!(
+        messages.iter().all(|message| *message == valid),
+        "{messages:?}"
+    );
 }
 
 #[test]
@@ -158,11 +160,13 @@ fn invalid_frame_closes_only_its_connection() {
 
 #[test]
 fn partial_greeting_and_frame_time_out() {
-    let host = host_with(strict());
+    let host = host_with(|options| options.handshake_timeout = SHORT);
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION)[..12]).unwrap();
     ends(stream);
     host.0.recorder.wait_rejection("not completed in time");
+    still_works(&host);
+    let host = host_with(|options| options.frame_timeout = SHORT);
     let mut stream = greeted(&host.0);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
     ends(stream);
@@ -174,14 +178,15 @@ fn partial_greeting_and_frame_time_out() {
 
 #[test]
 fn slow_sender_times_out() {
-    let host = host_with(strict());
+    let handshakes = host_with(|options| options.handshake_timeout = SHORT);
+    let frames = host_with(|options| options.frame_timeout = SHORT);
     for (mut stream, bytes) in [
         (
-            TcpStream::connect(&host.0.address).unwrap(),
+            TcpStream::connect(&handshakes.0.address).unwrap(),
             greeting(WIRE_VERSION),
         ),
-        (greeted(&host.0), frame(&[0; 500])),
-        (greeted(&host.0), frame(&[0; 500_000])),
+        (greeted(&frames.0), frame(&[0; 500])),
+        (greeted(&frames.0), frame(&[0; 500_000])),
     ] {
         // This takes at most twenty seconds. A write fails once the other side has closed the
         // connection.
@@ -191,7 +196,8 @@ fn slow_sender_times_out() {
         });
         assert!(all.is_err(), "no timeout for {} bytes", bytes.len());
     }
-    still_works(&host);
+    still_works(&handshakes);
+    still_works(&frames);
 }
 
 #[test]
@@ -199,7 +205,7 @@ fn silent_connections_do_not_block_peers() {
     let _turn = take_turn();
     let two = listen_with(Options {
         // The handshake timeout must not close connections in this test.
-        handshake_timeout: Duration::from_secs(60),
+        handshake_timeout: NEVER,
         ..Options::default()
     });
     let three = listen();
@@ -237,7 +243,7 @@ fn flood_from_other_address_spares_slow_handshake() {
 fn unused_connections_are_bounded() {
     let two = start(listen_with(Options {
         max_peers: 33,
-        idle_timeout: 10 * TIMEOUT,
+        idle_timeout: NEVER,
         ..Options::default()
     }));
     let mut used = greeted(&two);
@@ -268,7 +274,7 @@ fn request_beyond_the_caller_limit_is_not_delivered() {
 #[test]
 fn silent_connection_is_closed() {
     let two = start(listen_with(Options {
-        idle_timeout: Duration::from_millis(300),
+        idle_timeout: SHORT,
         ..Options::default()
     }));
     ends(greeted(&two));

@@ -14,7 +14,10 @@ use littleraft_core::{Entry, EntryKind, LogId, Message, ReplicaId, SnapshotMeta}
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for every expected event. It only detects hangs.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// A value for the timeouts that must not expire during a test.
+pub const NEVER: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub struct Record {
@@ -102,7 +105,7 @@ pub struct Bound(Option<Sender<()>>);
 
 impl Bound {
     pub fn new() -> Self {
-        const LIMIT: Duration = Duration::from_secs(120);
+        const LIMIT: Duration = Duration::from_secs(300);
         let (alive, ended) = channel::<()>();
         let test = thread::current().name().unwrap_or("a test").to_owned();
         thread::spawn(move || {
@@ -227,7 +230,7 @@ pub fn number(message: &Message) -> u64 {
 
 /// Polls until `is_so` returns `true`. [`Recorder::wait`] is faster for handler events.
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < end, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(5));
@@ -237,8 +240,8 @@ pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 /// Returns options with which handshakes effectively never time out.
 pub fn patient() -> Options {
     Options {
-        handshake_timeout: Duration::from_secs(600),
-        handshake_round_trip: Duration::from_secs(600),
+        handshake_timeout: NEVER,
+        handshake_round_trip: NEVER,
         ..Options::default()
     }
 }
