@@ -143,6 +143,7 @@ fn wiped_sole_initial_member_rejoins_the_members_that_joined_it() {
     let start = |id: u64, disk: &str| {
         let builder = Replica::builder(id)
             .cluster(hub.link(id))
+            .options(|options| options.timeout = TIMEOUT)
             .data_dir(dir.path().join(disk));
         let builder = match id {
             1 => builder.members([(1, "host:1")]),

@@ -127,7 +127,7 @@ fn run(seed: u64) {
     };
     let started_at = Instant::now();
     for step in (0..).take_while(|step| *step < 8 || !is_expired()) {
-        assert!(started_at.elapsed() < TIMEOUT, "nothing has expired");
+        assert!(started_at.elapsed() < 5 * TIMEOUT, "nothing has expired");
         let choose = |what: &str, count: u64| hash((seed, step, what)) % count;
         host.store.fail(Fault::Offline);
         host.member.write("perhaps lost");

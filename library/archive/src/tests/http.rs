@@ -154,7 +154,10 @@ fn stalled_store_times_out() {
 
 #[test]
 fn slow_download_outlasts_the_response_timeout() {
-    let bucket = bucket(serve(|_, connection| {
+    let mut bucket = connected(serve(|number, connection| {
+        if number == 0 {
+            return send_object(connection);
+        }
         let object = seal(None, "name", &incompressible(STEPS))?;
         send_head(connection, 200, object.len())?;
         object.iter().try_for_each(|byte| {
@@ -162,6 +165,8 @@ fn slow_download_outlasts_the_response_timeout() {
             connection.get_mut().write_all(&[*byte])
         })
     }));
+    // The bucket retries if the host stalls. A timeout for the whole response would fail each time.
+    bucket.timeouts = TIMEOUTS;
     assert_eq!(bucket.get("name").expect("get"), incompressible(STEPS));
 }
 
