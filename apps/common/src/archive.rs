@@ -7,10 +7,11 @@ use std::time::Duration;
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
 use littleraft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
-use littleraft_common::metrics::ARCHIVE_GAUGES;
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
+
+use crate::metrics::ARCHIVE_GAUGES;
 
 /// The number of Raft log bytes retained for a durable state machine, so that the archiver can
 /// catch up after an election or an outage of the object store.

@@ -1,5 +1,8 @@
-//! Code shared by all apps: replica options, the client port, TLS, metrics, archiving, the
-//! administrative commands and a local three-replica demo cluster.
+//! Code that the server and the apps share, so that all of them are configured, secured, monitored
+//! and recovered in the same way. It is not a stable API.
+//!
+//! The apps also share their replica options, client port and administrative commands, and a local
+//! three-replica demo cluster. The server has etcd's equivalents of those.
 
 mod admin;
 mod announce;
@@ -7,22 +10,26 @@ mod archive;
 mod demo;
 mod disconnect;
 mod disk;
-mod environment;
+pub mod environment;
 mod http;
 mod layout;
 mod list;
 mod log;
-mod metrics;
+pub mod metrics;
 mod options;
 mod port;
 mod process;
 mod ready;
+pub mod recover;
 mod replay;
+pub mod reserve;
 mod restore;
+mod restore_command;
 pub mod shutdown;
 mod status;
 mod throttle;
-mod tls;
+pub mod timing;
+pub mod tls;
 mod tokens;
 mod web;
 
@@ -47,6 +54,7 @@ pub use process::exit_with_replica;
 pub use ready::{NotReady, probe_readiness};
 pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
 pub use restore::RestoreOptions;
+pub use restore_command::RestoreCommand;
 pub use status::StatusChanges;
 pub use throttle::LogThrottle;
 pub use tls::{Acceptor, Connector, Io, TlsError};

@@ -9,7 +9,6 @@ use littleraft::raw::{DurableStateMachine, RawStateMachine};
 use littleraft::{Builder, Replica};
 use littleraft_archive::Staging;
 use littleraft_archive::args::WriteArgs;
-use littleraft_common::restore::RestoreCommand;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
@@ -17,6 +16,7 @@ use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
+use crate::restore_command::RestoreCommand;
 use crate::tls::{ClientTlsOptions, PeerTlsOptions};
 
 /// A running replica, its archive and its metrics.

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use apps_common::metrics::{Registrar, ReplicaMetrics, signed};
 use littleraft::cluster::{ReplicaId, Role};
 use littleraft::status::{Event, RaftEvent, State, Status};
 use littleraft_api::ETCD_VERSION;
-use littleraft_common::metrics::{Registrar, ReplicaMetrics, signed};
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 

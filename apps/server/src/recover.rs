@@ -4,12 +4,12 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use apps_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
 use clap::Args;
 use littleraft::raw::{DurableStateMachine, LogId};
 use littleraft_archive::args::KeyArgs;
 use littleraft_archive::{ArchiveError, Branch, Staging};
 use littleraft_cli::progress;
-use littleraft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
 use littleraft_tools::preserve_owner;
 use littleraft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
 

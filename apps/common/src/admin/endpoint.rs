@@ -19,7 +19,6 @@ use littleraft::cluster::{Member, MemberChange, ReplicaId};
 use littleraft::config::Timing;
 use littleraft::error::{ChangeError, MembersError, ProposeError, TransferError};
 use littleraft::raw::RawStateMachine;
-use littleraft_common::timing::check_cluster_timing;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -27,6 +26,7 @@ use subtle::ConstantTimeEq;
 use super::dashboard;
 use super::report::Report;
 use super::target::Http;
+use crate::timing::check_cluster_timing;
 use crate::{
     Acceptor, Metrics, Port, REQUEST_TIMEOUT, ReplicaOptions, announce_port, bind, read_tokens,
     serve_http,

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use littleraft::raw::LogId;
 use littleraft_archive::Staging;
 use littleraft_archive::args::KeyArgs;
-use littleraft_common::recover::{compare_with_archive, describe_consequences, describe_survivor};
 use littleraft_tools::preserve_owner;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::layout::STATE_DIR;
+use crate::recover::{compare_with_archive, describe_consequences, describe_survivor};
 
 /// A state machine whose cluster can be recovered from one replica.
 pub trait Recoverable {

@@ -17,10 +17,10 @@ use littleraft::Replica;
 use littleraft::error::ProposeError;
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
-use littleraft_common::reserve::Reserve;
 use thiserror::Error;
 
 use self::cluster::Reports;
+use crate::reserve::Reserve;
 use crate::{LogThrottle, StatusChanges};
 
 /// The interval between disk checks.

@@ -3,13 +3,15 @@
 use std::io;
 use std::time::Duration;
 
-use littleraft_common::tls::{HANDSHAKE, LoadError, ServerTls};
 use littleraft_net::trust::provider;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::{ServerConfig, server};
 
-use super::{ClientTlsOptions, Files, Io, PEER_PROTOCOL, PeerTlsOptions, TlsError};
+use super::{
+    ClientTlsOptions, Files, HANDSHAKE, Io, LoadError, PEER_PROTOCOL, PeerTlsOptions, ServerTls,
+    TlsError,
+};
 use crate::disconnect::WatchedStream;
 
 /// The handshake timeout. It is long, because it also applies to a plaintext client that has not

@@ -9,14 +9,13 @@ use std::task::{Context, Poll};
 use axum::http::uri::{Authority, Uri};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use littleraft_common::tls::LoadError;
 use littleraft_net::trust::{Trust, pem, provider};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::{Io, TlsError};
+use super::{Io, LoadError, TlsError};
 
 /// Connects to the client ports of replicas. The default connector uses no TLS.
 #[derive(Clone, Debug, Default)]

@@ -3,17 +3,18 @@
 
 mod acceptor;
 mod connector;
+mod server;
 
 use std::io;
 use std::path::PathBuf;
 
 use littleraft::config::Tls;
-use littleraft_common::tls::LoadError;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use self::acceptor::Acceptor;
 pub use self::connector::Connector;
+pub use self::server::{HANDSHAKE, LoadError, ServerTls};
 
 /// The ALPN protocol with which a replica connects to the client port of another replica. Such a
 /// connection uses the peer certificates, because the certificate for clients is often valid only

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use apps_common::timing::check_cluster_timing;
 use littleraft::config::Timing as Timeouts;
 use littleraft_api::group::timing_server::Timing;
 use littleraft_api::group::{GetTimingRequest, SetTimingRequest, TimingResponse};
-use littleraft_common::timing::check_cluster_timing;
 use tonic::{Request, Response, Status};
 
 use super::Api;

@@ -2,8 +2,8 @@
 //! if that variable is unset, with etcd's `ETCD_NAME`. As in etcd, an empty variable is treated as
 //! unset.
 
+use apps_common::environment::{self, PREFIX};
 use clap::{Args, Command};
-use littleraft_common::environment::{self, PREFIX};
 
 use super::ServeArgs;
 

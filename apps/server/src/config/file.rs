@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
+use apps_common::environment::nearest;
 use clap::{Arg, Args, Command, FromArgMatches};
-use littleraft_common::environment::nearest;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{ConfigError, ServeArgs};

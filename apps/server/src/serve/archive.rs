@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use apps_common::RestoreCommand;
 use littleraft::{Builder, Replica};
 use littleraft_archive::{Archiver, Staging};
-use littleraft_common::restore::RestoreCommand;
 use sd_notify::NotifyState;
 
 use super::{ServeError, notify};

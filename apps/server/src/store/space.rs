@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use littleraft_common::reserve::{FREE_BYTES_MIN, Reserve, Usage};
+use apps_common::reserve::{FREE_BYTES_MIN, Reserve, Usage};
 
 /// The minimum free space required for any write.
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;

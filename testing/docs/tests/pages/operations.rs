@@ -113,7 +113,7 @@ fn server_sources() -> String {
     let crates = [
         "apps/server",
         "apps/server/cli",
-        "apps/server/common",
+        "apps/common",
         "library/littleraft",
         "library/engine",
         "library/node",

@@ -1,13 +1,10 @@
 //! The Prometheus metrics that the server and all apps export.
 
-mod archive;
-mod registrar;
-
 use littleraft::status::{Campaign, Event, RaftEvent, Repair, Status};
 use prometheus::{IntCounterVec, IntGauge};
 
-pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
-pub use self::registrar::{Registrar, signed};
+use super::archive::{ARCHIVE_GAUGES, ArchiveGauge};
+use super::registrar::{Registrar, signed};
 
 /// The metrics of a replica, its archiver and its process.
 pub struct ReplicaMetrics {

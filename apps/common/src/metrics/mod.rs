@@ -4,6 +4,10 @@
 //! The metrics that the server also has start with `little_raft_`, and all others with the name of
 //! the app.
 
+mod archive;
+mod registrar;
+mod replica;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,12 +19,14 @@ use axum::response::{IntoResponse, Response};
 use littleraft::Replica;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Event;
-use littleraft_common::metrics::{Registrar, ReplicaMetrics, signed};
 use littleraft_dashboard::Recorder;
 use prometheus::core::Collector;
 use prometheus::{HistogramVec, IntCounterVec, Registry, TEXT_FORMAT};
 use rustix::fs::statvfs;
 
+pub(crate) use self::archive::ARCHIVE_GAUGES;
+pub use self::registrar::{Registrar, signed};
+pub use self::replica::ReplicaMetrics;
 use crate::archive::ArchiveHandle;
 
 /// The metrics that all apps share.

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use littleraft_net::trust::pem::{FileError, certificates, key, revoked};
 use littleraft_net::trust::{Condition, Trust, unsupported_hint};
-use rustls::crypto::CryptoProvider;
-use rustls::server::VerifierBuilderError;
-use rustls::{Error, ServerConfig};
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::server::VerifierBuilderError;
+use tokio_rustls::rustls::{Error, ServerConfig};
 
 /// The first byte of a TLS handshake.
 pub const HANDSHAKE: u8 = 22;
