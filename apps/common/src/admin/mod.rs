@@ -16,10 +16,10 @@ use littleraft::cluster::ReplicaId;
 
 pub use self::endpoint::{AdminEndpoint, AdminError, AdminOptions};
 use self::member::MemberCommand;
-use self::recover::RecoverOptions;
 pub use self::recover::Recoverable;
 pub use self::target::{AdminClient, Target};
 use self::timing::TimingCommand;
+use crate::recover::RecoverOptions;
 
 /// The administrative subcommands.
 #[derive(clap::Subcommand, Clone, Debug)]
@@ -55,7 +55,7 @@ impl AdminCommand {
             Self::Member(command) => block_on(command.run()),
             Self::MoveLeader { id, target } => block_on(move_leader(target, ReplicaId(*id))),
             Self::Timing(command) => block_on(command.run()),
-            Self::Recover(options) => options.run::<M>(),
+            Self::Recover(options) => recover::run::<M>(options),
         }
     }
 }

@@ -1,158 +1,94 @@
-//! The output of the `recover` command.
+//! The flags and the read-only steps of quorum-loss recovery, which makes one surviving replica the
+//! only member of a new cluster.
 
-use std::path::Path;
-use std::time::SystemTime;
+mod report;
 
-use littleraft::cluster::Member;
-use littleraft::raw::LogId;
-use littleraft_archive::time::Utc;
-use littleraft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
-use littleraft_tools::recover::Survivor;
+use std::io::{self, Write, stdout};
+use std::path::{Path, PathBuf};
 
-/// Describes the log and the membership of the stopped replica in `dir`.
-pub fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
-    let Survivor {
-        replica,
-        cluster,
-        term,
-        last,
-        committed,
-        ..
-    } = survivor;
-    let snapshot = survivor.snapshot.map(place);
-    let snapshot = snapshot.unwrap_or_else(|| "none".into());
-    let torn = if survivor.is_torn {
-        ", followed by a torn write that was never acknowledged"
-    } else {
-        ""
-    };
-    let unfinished = if survivor.is_unfinished {
-        "  recovery:   interrupted by a crash; it completes on the next start\n"
-    } else {
-        ""
-    };
-    let members = survivor.membership.members.iter();
-    let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
-    format!(
-        "replica {replica} in {}, of cluster {cluster:x}\n\
-        {unfinished}  \
-           log:        ends at {}{torn}; latest term is {term}\n  \
-           committed:  up to index {committed} or later\n  \
-           snapshot:   {snapshot}\n  \
-           members:    {}\n",
-        dir.display(),
-        place(*last),
-        members.join("\n              "),
-    )
+use littleraft_archive::args::KeyArgs;
+use littleraft_archive::{Archive, ArchiveError, Staging};
+use littleraft_tools::recover::{Survivor, inspect_cluster};
+
+use self::report::{compare_with_archive, describe_consequences, describe_survivor};
+
+/// The options of the `recover` subcommand.
+#[derive(clap::Args, Clone, Debug)]
+pub struct RecoverOptions {
+    /// Data directory of a stopped member, as passed to `serve`
+    #[arg(long)]
+    pub data_dir: PathBuf,
+    /// Perform the recovery instead of describing it. Entries that were stored only on the other
+    /// members are lost, and those members cannot rejoin
+    #[arg(long)]
+    pub accept_data_loss: bool,
+    /// URL of the cluster's archive, if any, to compare it with this member
+    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
+    archive_url: Option<String>,
+    /// Encryption key of the archive
+    #[command(flatten)]
+    key: KeyArgs,
 }
 
-/// Compares the survivor with its cluster's archive, and recommends the newer one. `restore` is the
-/// command that restores an archive.
-///
-/// # Errors
-/// Returns an error if the archive cannot be read, or is empty as after a typo in its URL.
-pub fn compare_with_archive(
-    survivor: &Survivor,
-    archive: Option<&Archive>,
-    restore: &str,
-) -> Result<String, ArchiveError> {
-    let Some(archive) = archive else {
-        return Ok("  archive:    not compared; if there is one, pass --archive-url, because it may be newer\n".into());
-    };
-    let (contents, entry) = (archive.contents()?, archive.last_entry(survivor.cluster)?);
-    let mut lines = vec![match entry {
-        Some(entry) => format!(
-            "  archive:    ends at {}, at {}",
-            place(entry.position),
-            Utc(entry.time)
-        ),
-        None => "  archive:    has no restorable state of this cluster".into(),
-    }];
-    let later = last_other_timeline(&contents, survivor.cluster)
-        .filter(|(time, _)| entry.is_none_or(|entry| entry.time < *time));
-    lines.extend(entry.and_then(|entry| advice(survivor, &entry, later.is_some(), restore)));
-    lines.extend(later.map(|(time, timeline)| {
-        format!(
-            "Another cluster has archived its state up to {}. If it has replaced this \
-             cluster, do not recover; instead, run `{restore} --from-timeline {timeline}`.",
-            Utc(time)
-        )
-    }));
-    Ok(lines.join("\n") + "\n")
+/// An error from quorum-loss recovery.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    /// The cluster cannot be recovered from this replica.
+    #[error(transparent)]
+    Cluster(#[from] littleraft_tools::RecoverError),
+    /// The archive cannot be used.
+    #[error("{0}; nothing was changed; to recover without the archive, omit --archive-url")]
+    Archive(#[from] ArchiveError),
+    /// The data directory is unusable, or the output cannot be written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
 }
 
-/// Returns the latest restorable time among the other clusters' timelines, and its timeline.
-fn last_other_timeline(contents: &Contents, cluster: u64) -> Option<(SystemTime, TimelineId)> {
-    let others = contents.0.iter().filter(|other| other.cluster != cluster);
-    let ends = others.filter_map(|other| Some((*other.spans.last()?.time_range.end(), other.id)));
-    ends.max_by_key(|(time, _)| *time)
-}
-
-/// Compares the survivor with the last archived entry of its own cluster. Returns `None` if the
-/// survivor has all archived writes but a later timeline exists, because the better choice then
-/// depends on whether that timeline's cluster has replaced this one.
-fn advice(
-    survivor: &Survivor,
-    entry: &ArchivedEntry,
-    has_later_timeline: bool,
-    restore: &str,
-) -> Option<String> {
-    // Archived entries are committed, so they replace the survivor's entries of earlier terms.
-    let order = |position: LogId| (position.term, position.index);
-    if order(entry.position) > order(survivor.last) {
-        Some(format!(
-            "The archive is newer than this replica. To keep its writes, do not recover; instead, \
-             run `{restore} --from-timeline {}`.",
-            entry.timeline
-        ))
-    } else if has_later_timeline {
-        None
-    } else {
-        Some(
-            "This replica has all archived writes, so recovering it is better than a restore."
-                .into(),
-        )
+impl RecoverOptions {
+    /// Prints the state of the replica whose log is in `log_dir`, compares it with the archive, and
+    /// returns both. `restore` is the command that restores an archive.
+    ///
+    /// # Errors
+    /// Returns an error if the log or the archive is unreadable, or the replica is a witness.
+    pub fn inspect(
+        &self,
+        log_dir: &Path,
+        restore: &str,
+    ) -> Result<(Survivor, Option<Archive>), RecoverError> {
+        // Validate the URL first, because it is printed later and must not contain a password.
+        let archive = self.archive_url.as_ref().map(|url| self.key.open(url));
+        let archive = archive.transpose()?;
+        Staging::new(&self.data_dir).finish()?;
+        let survivor = inspect_cluster(log_dir)?;
+        stdout().write_all(describe_survivor(&survivor, &self.data_dir).as_bytes())?;
+        let comparison = compare_with_archive(&survivor, archive.as_ref(), restore)?;
+        stdout().write_all(comparison.as_bytes())?;
+        if survivor.membership.is_witness(survivor.replica) {
+            let (replica, dir) = (survivor.replica, log_dir.into());
+            return Err(littleraft_tools::RecoverError::Witness { replica, dir }.into());
+        }
+        Ok((survivor, archive))
     }
-}
 
-fn place(position: LogId) -> String {
-    format!("index {} of term {}", position.index, position.term)
-}
-
-fn member(member: &Member, survivor: &Survivor) -> String {
-    let own = match (member.id == survivor.replica, member.witness) {
-        (true, _) => " (this member)",
-        (false, true) => " (witness)",
-        (false, false) => "",
-    };
-    format!("{} {}{own}", member.id, member.address)
-}
-
-/// Describes what `command` does if it is run with `--accept-data-loss`. `more` contains additional
-/// list items, each of which ends with a newline.
-pub fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> String {
-    let last = survivor.last;
-    let unsure = match last.index - survivor.committed {
-        0 => String::new(),
-        1 => format!(
-            "- entry {} may never have been committed, but will be applied\n",
-            last.index
-        ),
-        _ => format!(
-            "- entries {} to {} may never have been committed, but will be applied\n",
-            survivor.committed + 1,
-            last.index
-        ),
-    };
-    format!(
-        "{command} --accept-data-loss makes it the only member of a new cluster:\n\
-         - entries on other members after {} are lost, even if they were acknowledged\n\
-         {unsure}{more}\
-         - the other members cannot rejoin: stop them permanently, and move their data \
-         directories aside before adding them again\n\
-         If several members survived, recover only the one whose log ends with the highest term, \
-         and then the highest index.\n\
-         Nothing was changed yet.\n",
-        place(last),
-    )
+    /// Prints the complete `command` that performs the recovery, and its consequences. Each of the
+    /// additional `flags` starts with a space, and each list item in `more` ends with a newline.
+    ///
+    /// # Errors
+    /// Returns an error if the output cannot be written.
+    pub fn print_consequences(
+        &self,
+        survivor: &Survivor,
+        command: &str,
+        flags: &str,
+        more: &str,
+    ) -> io::Result<()> {
+        let mut command = format!("{command} --data-dir {}{flags}", self.data_dir.display());
+        if let Some(url) = &self.archive_url {
+            command += &format!(" --archive-url {url}");
+        }
+        if let Some(file) = &self.key.archive_key_file {
+            command += &format!(" --archive-key-file {}", file.display());
+        }
+        stdout().write_all(describe_consequences(survivor, &command, more).as_bytes())
+    }
 }
