@@ -14,7 +14,8 @@ use tracing_subscriber::prelude::*;
 use crate::metrics::ARCHIVE_GAUGES;
 
 /// The number of Raft log bytes retained for a durable state machine, so that the archiver can
-/// catch up after an election or an outage of the object store.
+/// catch up after an election or an outage of the object store. Documented in
+/// `docs/how-to/archive.md`.
 const LOG_BYTES: u64 = 128 << 20;
 /// The maximum time that a reader of the archive waits for the latest writes to be archived.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,14 +25,20 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ArchiveHandle<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
 
 impl<M: RawStateMachine> ArchiveHandle<M> {
-    pub(crate) fn start(
+    /// Starts the archiver if there is an archive. `revision` returns the revision counter of the
+    /// state machine, or 0 if it has none.
+    ///
+    /// # Errors
+    /// Returns an error if the archiver cannot be started.
+    pub fn start(
         archive: Option<(Archive, Settings)>,
         replica: &Replica<M>,
+        revision: fn(&M) -> u64,
     ) -> Result<Self, ArchiveError> {
         let Some((archive, settings)) = archive else {
             return Ok(Self::default());
         };
-        let archiver = archive.write(replica, settings)?;
+        let archiver = archive.write_with_revisions(replica, settings, revision)?;
         let own = archive.of_cluster(replica.status().cluster_id);
         Ok(Self(Some((own, Arc::new(archiver)))))
     }
@@ -59,7 +66,7 @@ impl<M: RawStateMachine> ArchiveHandle<M> {
     }
 
     /// Archives the remaining writes and stops the archiver.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         if let Some((_, archiver)) = &self.0 {
             archiver.stop();
         }
@@ -79,15 +86,17 @@ impl<M: RawStateMachine> Clone for ArchiveHandle<M> {
 }
 
 /// Raises the log retention of a replica with a durable state machine.
-pub(crate) fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
-    replica.options(|options| options.retained_bytes = Some(LOG_BYTES))
+pub fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
+    replica.options(|options| {
+        (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES));
+    })
 }
 
 /// Logs the archiver's messages and the library's warnings, such as a rejected peer, to standard
 /// error.
 pub fn init_logging() {
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
-    let lines = lines.without_time().with_target(false);
+    let lines = lines.with_ansi(false).without_time().with_target(false);
     let targets = Targets::new()
         .with_target("littleraft", Level::WARN)
         .with_target("littleraft_archive", Level::INFO);

@@ -41,7 +41,7 @@ use littleraft::request::ProposeOptions;
 
 pub use admin::{AdminClient, AdminCommand, AdminEndpoint, AdminError, Recoverable, Target};
 pub use announce::{announce_port, announced_address};
-pub use archive::{ArchiveHandle, init_logging};
+pub use archive::{ArchiveHandle, init_logging, raise_log_retention};
 pub use demo::DemoOptions;
 pub use disk::{DiskFull, DiskSpace, propose};
 pub use environment::parse;

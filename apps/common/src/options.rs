@@ -101,7 +101,7 @@ impl ReplicaOptions {
         }
         let replica = start(builder.observer(move |event| observer.on_event(event)))?;
         replica.started().wait()?;
-        let archiving = ArchiveHandle::start(archive, &replica)?;
+        let archiving = ArchiveHandle::start(archive, &replica, |_| 0)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving, metrics))
     }

@@ -39,6 +39,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use apps_common::ArchiveHandle;
 use axum::http::HeaderMap;
 use littleraft::cluster::ReplicaId;
 use littleraft::config::Tls;
@@ -55,7 +56,6 @@ use littleraft_api::group::views_server::ViewsServer;
 use littleraft_api::group::witnesses_server::WitnessesServer;
 use littleraft_api::health::health_server::HealthServer;
 use littleraft_api::lock::lock_server::LockServer;
-use littleraft_archive::Archiver;
 use littleraft_dashboard::Recorder;
 use tokio::sync::Semaphore;
 
@@ -83,8 +83,8 @@ pub struct Api {
     pub recorder: Recorder,
     /// The read handle of the store.
     pub reader: Reader,
-    /// The archiver, if an archive is configured.
-    pub archiver: Option<Archiver<Store>>,
+    /// The archiver, which is disabled if no archive is configured.
+    pub archiver: ArchiveHandle<Store>,
     /// The time at which this member first observed that the leader has no archive URL although
     /// other members have one. Used only on a member without an archiver.
     pub unarchived_since: Mutex<Option<SystemTime>>,
@@ -124,8 +124,8 @@ pub struct Api {
 impl Api {
     /// Returns the state of the cluster's archive, as far as this member can observe it.
     pub fn archive_status(&self) -> littleraft_archive::Status {
-        if let Some(archiver) = &self.archiver {
-            return archiver.status();
+        if let Some(status) = self.archiver.status() {
+            return status;
         }
         let mut status = littleraft_archive::Status::default();
         status.behind_since = *self

@@ -5,20 +5,19 @@ use std::time::SystemTime;
 
 use clap::{Args, Subcommand};
 use littleraft_archive::args::KeyArgs;
-use littleraft_archive::{Archive, ArchiveError, TimelineId, time};
+use littleraft_archive::{Archive, TimelineId, time};
 use littleraft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
-use super::command::{print, show_warnings};
+use super::command::print;
 use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};
 use crate::status::rejected;
 
 /// The subcommands of `archive`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ArchiveCommand {
-    /// List an archive's timelines and restorable time ranges.
-    List(LocationArgs),
-    /// Download a whole archive, and check that no object is missing or corrupt.
-    Verify(LocationArgs),
+    /// The subcommands that the apps also have.
+    #[command(flatten)]
+    Common(apps_common::ArchiveCommand),
     /// List the largest recent deletions and the revision that precedes each deletion. Deletions in
     /// quick succession are listed together.
     Deletions {
@@ -49,31 +48,6 @@ pub enum ArchiveCommand {
     },
 }
 
-/// The arguments of a subcommand that reads a whole archive.
-#[derive(Args, Clone, Debug)]
-pub struct LocationArgs {
-    /// Archive URL, as passed to `serve`.
-    #[arg(required_unless_present = "archive_url")]
-    url: Option<String>,
-    /// Archive URL, as an alternative to the positional argument.
-    #[arg(long, env = "LITTLE_RAFT_ARCHIVE_URL")]
-    archive_url: Option<String>,
-    /// The archive's encryption key.
-    #[command(flatten)]
-    key: KeyArgs,
-}
-
-impl LocationArgs {
-    fn run<T>(
-        self,
-        command: impl FnOnce(&Archive) -> Result<T, ArchiveError>,
-    ) -> Result<T, PointInTimeError> {
-        let url = self.url.or(self.archive_url);
-        let url = url.expect("clap should require one of the two arguments");
-        Ok(command(&self.key.open(&url)?)?)
-    }
-}
-
 /// The `--archive-url` flag.
 #[derive(Args, Clone, Debug)]
 pub struct UrlArgs {
@@ -88,12 +62,10 @@ pub struct UrlArgs {
 ///
 /// Returns an error if the command fails.
 pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
-    show_warnings();
+    apps_common::init_logging();
     match command {
-        ArchiveCommand::List(location) => print(&location.run(Archive::contents)?.to_string()),
-        ArchiveCommand::Verify(location) => {
-            let contents = location.run(Archive::verify)?;
-            print(&format!("{contents}no object is missing or corrupt\n"))
+        ArchiveCommand::Common(command) => {
+            print(&command.report().map_err(PointInTimeError::from)?)
         }
         ArchiveCommand::Deletions {
             since,

@@ -91,7 +91,7 @@ impl SnapshotError {
 ///
 /// Returns an error if the command fails.
 pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), SnapshotError> {
-    show_warnings();
+    apps_common::init_logging();
     match command {
         SnapshotCommand::Save(args) => {
             save(connection, &args)?;
@@ -107,19 +107,6 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
         )),
         SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?)),
     }
-}
-
-/// Prints the archive's warnings, such as retries and skipped snapshots.
-pub(super) fn show_warnings() {
-    let subscriber = tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::WARN)
-        .with_writer(io::stderr)
-        .log_internal_errors(false)
-        .with_ansi(false)
-        .with_target(false)
-        .without_time();
-    // This fails only if a subscriber is installed already.
-    drop(subscriber.try_init());
 }
 
 /// Saves a backup. The file is written under a temporary name and renamed once it is complete and

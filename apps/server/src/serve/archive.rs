@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use apps_common::RestoreCommand;
+use apps_common::{ArchiveHandle, RestoreCommand, raise_log_retention};
 use littleraft::{Builder, Replica};
-use littleraft_archive::{Archiver, Staging};
+use littleraft_archive::Staging;
 use sd_notify::NotifyState;
 
 use super::{ServeError, notify};
@@ -14,9 +14,6 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::store::Store;
 
-/// The amount of log that each member retains so that the archive can catch up after a leader
-/// change or an object store outage. Documented in `docs/how-to/archive.md`.
-const LOG_BYTES: u64 = 128 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -26,11 +23,8 @@ pub(super) fn attach(config: &Config, builder: Builder<Store>) -> Builder<Store>
     let Some((archive, _)) = &config.archive else {
         return builder;
     };
-    let builder = builder.options(|options| {
-        (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES))
-    });
     let command = restore_command(config);
-    archive.attach(builder, move || {
+    archive.attach(raise_log_retention(builder), move || {
         // The member may wait indefinitely, which must not block `systemctl start`.
         notify(NotifyState::Ready);
         command.hint()
@@ -65,12 +59,9 @@ pub(super) fn finish_restore(config: &Config) -> Result<(), ServeError> {
 pub(super) fn start(
     config: &Config,
     replica: &Replica<Store>,
-) -> Result<Option<Archiver<Store>>, ServeError> {
-    let Some((archive, settings)) = &config.archive else {
-        return Ok(None);
-    };
-    let started = archive.write_with_revisions(replica, *settings, Store::revision);
-    started.map(Some).map_err(|error| ServeError::System {
+) -> Result<ArchiveHandle<Store>, ServeError> {
+    let started = ArchiveHandle::start(config.archive.clone(), replica, Store::revision);
+    started.map_err(|error| ServeError::System {
         action: "start the archiver",
         source: io::Error::other(error),
     })

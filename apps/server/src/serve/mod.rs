@@ -238,7 +238,7 @@ async fn serve_api(
         let compacting = compactor::run(Arc::clone(&api), retention);
         tokio::spawn(compacting)
     });
-    if api.archiver.is_none() {
+    if api.archiver.status().is_none() {
         tokio::spawn(archive::report_missing_url(Arc::clone(&api)));
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
@@ -258,9 +258,7 @@ async fn serve_api(
     if let Some(compacting) = compacting {
         compacting.abort();
     }
-    if let Some(archiver) = &api.archiver {
-        tokio::task::block_in_place(|| archiver.stop());
-    }
+    tokio::task::block_in_place(|| api.archiver.stop());
     if !api.node.is_repairing() || *stopping.borrow() {
         api.node.begin_stop();
     }
