@@ -53,7 +53,7 @@ pub use port::{Connection, Port, bind};
 pub use process::exit_with_replica;
 pub use ready::{NotReady, probe_readiness};
 pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
-pub use restore::RestoreOptions;
+pub use restore::{RestoreMode, RestoreOptions};
 pub use restore_command::RestoreCommand;
 pub use status::StatusChanges;
 pub use throttle::LogThrottle;

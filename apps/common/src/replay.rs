@@ -1,4 +1,4 @@
-//! Rebuilds an app's state at a point in time from its archive, in a temporary directory.
+//! Rebuilds a state at a point in time from its archive, in a temporary directory.
 
 use std::fmt;
 use std::fs::{self, Permissions};
@@ -81,7 +81,7 @@ impl<M: Restorable> ReplayedState<M> {
         parent: &Path,
         check: impl Fn(&M) -> io::Result<()>,
     ) -> Result<Self, ReplayError> {
-        let (mut replayed, mut tried) = (Self::unchecked(archive, moment, parent)?, 1);
+        let (mut replayed, mut tried) = (Self::unchecked(archive, moment, parent, M::create)?, 1);
         while let Err(error) = check(replayed.past.machine()) {
             if error.kind() != io::ErrorKind::InvalidData {
                 return Err(ReplayError::Check(error));
@@ -95,7 +95,7 @@ impl<M: Restorable> ReplayedState<M> {
             );
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
-            replayed = match Self::unchecked(&earlier, moment, parent) {
+            replayed = match Self::unchecked(&earlier, moment, parent, M::create) {
                 Err(error) if error.is_target_unavailable() => {
                     Err(ReplayError::Corrupt(corruption))
                 }
@@ -105,11 +105,20 @@ impl<M: Restorable> ReplayedState<M> {
         }
         Ok(replayed)
     }
+}
 
-    fn unchecked(
+impl<M: RawStateMachine> ReplayedState<M> {
+    /// Replays the archive up to `moment` in a temporary directory under `parent`, without checking
+    /// the result. `create` creates an empty state machine in the directory that it receives.
+    ///
+    /// # Errors
+    /// Returns an error if the archive has no state for `moment`, or an object store or file
+    /// operation fails.
+    pub fn unchecked(
         archive: &Archive,
         moment: RecoveryTarget<M>,
         parent: &Path,
+        create: impl Fn(&Path) -> io::Result<M>,
     ) -> Result<Self, ReplayError> {
         let dir = tempfile::Builder::new()
             .prefix(REPLAY)
@@ -122,7 +131,7 @@ impl<M: Restorable> ReplayedState<M> {
                 fs::remove_dir_all(&attempt)?;
             }
             fs::create_dir(&attempt)?;
-            M::create(&attempt)
+            create(&attempt)
         };
         let past = archive.replay(new, moment)?;
         Ok(Self { past, _dir: dir })

@@ -7,13 +7,56 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use littleraft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use littleraft_archive::{RecoveryTarget, Staging, TimelineId, WorkDir};
+use littleraft_archive::{Archive, ArchiveError, RecoveryTarget, Staging, TimelineId, WorkDir};
 use littleraft_tools::restore::Restoration;
 
 use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
 
-/// The options of the `restore` subcommand.
+/// The flags that control how a member is restored. The first member creates a timeline, and the
+/// others join it. The command must also have the flags of [`RecoveryTargetArgs`].
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub struct RestoreMode {
+    /// Timeline ID that was printed when the first member was restored. Use it instead of a point
+    /// in time to restore the other members
+    #[arg(long, value_name = "ID")]
+    #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_timeline"])]
+    pub timeline: Option<TimelineId>,
+    /// Whether to write to the data directory and the archive
+    #[command(flatten)]
+    pub access: AccessArgs,
+}
+
+impl RestoreMode {
+    /// Opens the archive at `url` with the access that this member needs.
+    ///
+    /// # Errors
+    /// Returns an error if the URL or the key is invalid, or required write access is missing.
+    pub fn open(&self, url: &str, moment: &RecoveryTargetArgs) -> Result<Archive, ArchiveError> {
+        let is_first = self.timeline.is_none();
+        self.access.apply(moment.open(url)?, is_first)
+    }
+
+    /// Returns the start of the timeline to join, or `selected` for the first member.
+    pub fn target<M>(&self, selected: RecoveryTarget<M>) -> RecoveryTarget<M> {
+        self.timeline.map_or(selected, RecoveryTarget::BeginOf)
+    }
+
+    /// Returns the instructions for restoring the other members of `timeline`.
+    pub fn next_step(&self, timeline: TimelineId) -> String {
+        let how = if self.access.read_only && self.timeline.is_none() {
+            let cluster = timeline.0;
+            format!("--read-only and the same point in time. All must print cluster ID {cluster:x}")
+        } else {
+            format!("`--timeline {timeline}` instead of a point in time")
+        };
+        format!(
+            "Restore each other member with its own identity and data directory, and with {how}."
+        )
+    }
+}
+
+/// The options of an app's `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct RestoreOptions {
     /// URL of the archive, as passed to `serve`
@@ -21,14 +64,9 @@ pub struct RestoreOptions {
     /// Point in time to restore
     #[command(flatten, next_help_heading = "Recovery target")]
     pub moment: RecoveryTargetArgs,
-    /// Timeline ID that was printed when the first replica was restored. Use it instead of a point
-    /// in time to restore the other replicas
-    #[arg(long, value_name = "ID", help_heading = "Recovery target")]
-    #[arg(conflicts_with_all = ["at", "at_cluster_time", "from_timeline"])]
-    pub timeline: Option<TimelineId>,
-    /// Whether to write to the data directory and the archive
+    /// Timeline to join, and whether to write
     #[command(flatten, next_help_heading = "Restore mode")]
-    pub access: AccessArgs,
+    pub mode: RestoreMode,
     /// Continue even if part of the archived state is corrupt. That part remains corrupt in the
     /// restored replica
     #[arg(long, help_heading = "Restore mode")]
@@ -60,13 +98,13 @@ impl RestoreOptions {
         let member = self.member::<M>()?;
         let fill = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
         let (moment, timeline) = match &self.data_dir {
-            Some(data_dir) => Staging::new(data_dir).restore(self.access.dry_run, fill)?,
+            Some(data_dir) => Staging::new(data_dir).restore(self.mode.access.dry_run, fill)?,
             None => {
                 let scratch = WorkDir::temporary(&env::temp_dir());
                 fill(&scratch.map_err(ReplayError::Directory)?.path().join("data"))?
             }
         };
-        if self.access.dry_run {
+        if self.mode.access.dry_run {
             println!("{moment} can be restored");
         } else {
             self.print_next_steps(&moment, timeline);
@@ -82,11 +120,8 @@ impl RestoreOptions {
     }
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<ReplayedState<M>, Box<dyn Error>> {
-        let archive = self.moment.open(&self.url)?;
-        let archive = self.access.apply(archive, self.timeline.is_none())?;
-        let moment = self
-            .timeline
-            .map_or(self.moment.moment(), RecoveryTarget::BeginOf);
+        let archive = self.mode.open(&self.url, &self.moment)?;
+        let moment = self.mode.target(self.moment.moment());
         match ReplayedState::new(&archive, moment, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Corrupt(_)) => {
                 Err(format!("{error}, or restore the intact parts with --allow-corruption").into())
@@ -109,18 +144,8 @@ impl RestoreOptions {
 
     fn print_next_steps(&self, moment: &str, timeline: TimelineId) {
         println!("restored replica {} to {moment}", self.id);
-        if self.timeline.is_none() && self.members.len() > 1 {
-            if self.access.read_only {
-                println!(
-                    "Restore the other replicas with --read-only and the same point in time. Each \
-                     must print the cluster ID {timeline}."
-                )
-            } else {
-                println!(
-                    "Restore the other replicas with --timeline {timeline} instead of a point in \
-                     time."
-                )
-            }
+        if self.mode.timeline.is_none() && self.members.len() > 1 {
+            println!("{}", self.mode.next_step(timeline));
         }
         println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
     }

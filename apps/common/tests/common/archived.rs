@@ -120,14 +120,9 @@ impl Archived {
         };
         let printed = restore(1, &["--at", moment]);
         for id in 2..=self.size {
-            let mut words = printed.split(' ').skip_while(|word| *word != "--timeline");
-            restore(
-                id,
-                &[
-                    "--timeline",
-                    words.nth(1).expect("restore should print the timeline ID"),
-                ],
-            );
+            let rest = printed.split("--timeline ").nth(1);
+            let rest = rest.expect("restore should print the timeline ID");
+            restore(id, &["--timeline", &rest[..16]]);
         }
     }
 

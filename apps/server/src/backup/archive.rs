@@ -1,15 +1,16 @@
 //! Commands that inspect an archive. They do not need a running server.
 
-use std::env;
 use std::time::SystemTime;
 
+use apps_common::ReplayError;
 use clap::{Args, Subcommand};
 use littleraft_archive::args::KeyArgs;
 use littleraft_archive::{Archive, TimelineId, time};
 use littleraft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::print;
-use super::{PointInTimeArgs, PointInTimeError, SnapshotError, deletions};
+use super::point_in_time::{describe, replay, scratch_dir};
+use super::{PointInTimeArgs, SnapshotError, deletions};
 use crate::status::rejected;
 
 /// The subcommands of `archive`.
@@ -64,18 +65,14 @@ pub struct UrlArgs {
 pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), SnapshotError> {
     apps_common::init_logging();
     match command {
-        ArchiveCommand::Common(command) => {
-            print(&command.report().map_err(PointInTimeError::from)?)
-        }
+        ArchiveCommand::Common(command) => print(&command.report().map_err(ReplayError::from)?),
         ArchiveCommand::Deletions {
             since,
             from_timeline,
             archive,
             key,
         } => {
-            let archive = key
-                .open(&archive.archive_url)
-                .map_err(PointInTimeError::from)?;
+            let archive = key.open(&archive.archive_url).map_err(ReplayError::from)?;
             print(&deletions::list(
                 from_timeline
                     .into_iter()
@@ -94,15 +91,13 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
                 moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
             }
             let archive = moment.moment.open(&archive.archive_url);
-            let store = moment.replay(
-                &archive.map_err(PointInTimeError::from)?,
-                None,
-                &env::temp_dir(),
-            )?;
+            let archive = archive.map_err(ReplayError::from)?;
+            let scratch = scratch_dir()?;
+            let store = replay(&archive, moment.target(), scratch.path())?;
             let read = store.past.machine().reader().range(&request);
             let (page, revision) =
                 read.map_err(|rejection| ClientError::from(rejected(rejection)))?;
-            eprintln!("{}", store.describe());
+            eprintln!("{}", describe(&store));
             Ok(print_range(connection, &keys, &page.response(revision))?)
         }
     }

@@ -5,13 +5,14 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use apps_common::{ReplayError, RestoreMode};
 use clap::{Args, Subcommand, ValueEnum};
 use littleraft_cli::client::{ClientError, Connection, print_row, receive_backup, size};
 use serde_json::json;
 
 use super::{
-    Backup, BackupArgs, BackupSummary, DataOrigin, PointInTimeError, RestoreArgs, RestoreError,
-    RestoredMember, restore,
+    Backup, BackupArgs, BackupSummary, DataOrigin, RestoreArgs, RestoreError, RestoredMember,
+    restore,
 };
 use crate::data_dir;
 
@@ -64,7 +65,7 @@ pub enum SnapshotError {
     Restore(#[from] RestoreError),
     /// The archive cannot be read.
     #[error(transparent)]
-    Past(#[from] PointInTimeError),
+    Past(#[from] ReplayError),
 }
 
 impl SnapshotError {
@@ -101,11 +102,11 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             let backup = Backup::open(&args).map_err(|error| of(&args.file, error))?;
             print_content(connection, &backup.content)
         }
-        SnapshotCommand::Restore(args) if args.access.dry_run => print(&format!(
+        SnapshotCommand::Restore(args) if args.mode.access.dry_run => print(&format!(
             "can be restored: {}; nothing was changed\n",
             super::check(&args)?
         )),
-        SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?)),
+        SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?, &args.mode)),
     }
 }
 
@@ -179,7 +180,7 @@ const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapsh
      no writes since the snapshot. Otherwise, remove the restored data directory and restore \
      again with --bump-revision 1000000000.\n";
 
-fn restored(restored: &RestoredMember) -> String {
+fn restored(restored: &RestoredMember, mode: &RestoreMode) -> String {
     let RestoredMember {
         id,
         cluster,
@@ -195,16 +196,10 @@ fn restored(restored: &RestoredMember) -> String {
         DataOrigin::Backup => (same_file, ""),
         DataOrigin::Etcd => (same_file, REVISIONS_CONTINUE),
         DataOrigin::Archive { moment, timeline } => {
-            let how = match timeline {
-                Some(timeline) => format!("`--timeline {timeline}` instead of a point in time"),
-                None => "--read-only and the same point in time. All members must print the same \
-                     cluster ID"
-                    .into(),
-            };
             let next = format!(
-                "It contains the keys as of {moment}.\n\
-                 Restore each of the other members with its own name, peer URL and data directory, and with {how}.\n\
-                 Then start all members with their previous flags"
+                "It contains the keys as of {moment}.\n{}\n\
+                 Then start all members with their previous flags",
+                mode.next_step(*timeline)
             );
             (
                 next,

@@ -13,5 +13,5 @@ mod restore;
 pub use archive::{ArchiveCommand, inspect};
 pub use command::{SnapshotCommand, SnapshotError, run};
 pub use file::{Backup, BackupArgs, BackupSummary};
-pub use point_in_time::{PointInTimeArgs, PointInTimeError};
+pub use point_in_time::PointInTimeArgs;
 pub use restore::{DataOrigin, RestoreArgs, RestoreError, RestoredMember, check, restore};

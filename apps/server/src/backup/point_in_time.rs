@@ -2,17 +2,17 @@
 
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::Path;
-use std::{fs, thread};
+use std::{env, thread};
 
+use apps_common::{ReplayError, ReplayedState};
 use clap::Args;
 use littleraft::raw::{RawStateMachine, Snapshot};
 use littleraft_archive::args::RecoveryTargetArgs;
-use littleraft_archive::time::Utc;
-use littleraft_archive::{Archive, ArchiveError, PastState, RecoveryTarget, TimelineId, WorkDir};
+use littleraft_archive::{Archive, RecoveryTarget, WorkDir};
 use littleraft_cli::progress;
 
-use crate::data_dir::{self, store_file};
-use crate::store::{Store, StoreError};
+use crate::data_dir::store_file;
+use crate::store::Store;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -27,91 +27,58 @@ pub struct PointInTimeArgs {
     pub revision: Option<u64>,
 }
 
-/// An error from replaying an archive to a point in time.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum PointInTimeError {
-    /// The archive cannot be replayed to the requested point in time.
-    #[error(transparent)]
-    Archive(#[from] ArchiveError),
-    /// The temporary directory cannot be created.
-    #[error("cannot create a temporary directory: {0}")]
-    Directory(io::Error),
-    /// The store cannot be created.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
-/// The store as it was at a point in time. Its temporary directory is removed on drop.
-pub(super) struct PointInTimeStore {
-    pub past: PastState<Store>,
-    _dir: WorkDir,
-}
-
 impl PointInTimeArgs {
     pub(super) fn is_given(&self) -> bool {
         self.moment.has_time() || self.moment.from_timeline.is_some() || self.revision.is_some()
     }
 
-    /// Replays the archive to the selected point in time, or to the start of the timeline
-    /// `begin_of`. The temporary directory is created in `parent`.
-    pub(super) fn replay(
-        &self,
-        archive: &Archive,
-        begin_of: Option<TimelineId>,
-        parent: &Path,
-    ) -> Result<PointInTimeStore, PointInTimeError> {
-        let moment = match (begin_of, self.revision) {
-            (Some(timeline), _) => RecoveryTarget::BeginOf(timeline),
-            (None, Some(revision)) => RecoveryTarget::Revision(revision, Store::revision),
-            (None, None) => self.moment.moment(),
-        };
-        let dir = WorkDir::temporary(parent).map_err(PointInTimeError::Directory)?;
-        let _sign = progress::busy("replaying");
-        let past = archive.replay(|| empty_store(dir.path()), moment)?;
-        Ok(PointInTimeStore { past, _dir: dir })
+    pub(super) fn target(&self) -> RecoveryTarget<Store> {
+        match self.revision {
+            Some(revision) => RecoveryTarget::Revision(revision, Store::revision),
+            None => self.moment.moment(),
+        }
     }
 }
 
-/// Creates the store for one replay attempt, removing the files of the previous attempt.
+/// Creates a parent directory for a replay, which is removed even if the command is interrupted.
+pub(super) fn scratch_dir() -> Result<WorkDir, ReplayError> {
+    WorkDir::temporary(&env::temp_dir()).map_err(ReplayError::Directory)
+}
+
+/// Replays the archive up to `target` in a temporary directory under `parent`.
+pub(super) fn replay(
+    archive: &Archive,
+    target: RecoveryTarget<Store>,
+    parent: &Path,
+) -> Result<ReplayedState<Store>, ReplayError> {
+    let _sign = progress::busy("replaying");
+    ReplayedState::unchecked(archive, target, parent, empty_store)
+}
+
+/// Creates the store for one replay attempt.
 pub(super) fn empty_store(dir: &Path) -> io::Result<Store> {
-    let attempt = dir.join("store");
-    if attempt.exists() {
-        fs::remove_dir_all(&attempt)?;
-    }
-    data_dir::make(&attempt)?;
-    Store::open(&store_file(&attempt)).map_err(io::Error::other)
+    Store::open(&store_file(dir)).map_err(io::Error::other)
 }
 
-impl PointInTimeStore {
-    pub fn revision(&self) -> u64 {
-        self.past.machine().revision()
-    }
+/// Describes the point in time for the user.
+pub(super) fn describe(state: &ReplayedState<Store>) -> String {
+    format!("revision {} at {state}", state.past.machine().revision())
+}
 
-    /// Describes the point in time for the user.
-    pub fn describe(&self) -> String {
-        let (time, timeline) = (Utc(self.past.time), self.past.timeline);
-        format!(
-            "revision {} at {time}, on timeline {timeline}",
-            self.revision()
-        )
-    }
-
-    /// Replaces the contents of `store` with those of this store. The change takes effect at the
-    /// next commit of `store`.
-    pub fn copy_into(&self, store: &mut Store) -> io::Result<()> {
-        let (mut view, (from, to)) = (self.past.machine().snapshot()?, io::pipe()?);
-        thread::scope(|scope| {
-            let writing = scope.spawn(move || {
-                let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
-                view.write_to(&mut to).and_then(|()| to.flush())
-            });
-            let restored = store.restore(&mut BufReader::with_capacity(BUFFER_BYTES, from));
-            // A failure at one end of the pipe also breaks the other end, so report the root cause.
-            match writing.join().expect("snapshot writer should not panic") {
-                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-                _ => restored,
-            }
-        })
-    }
+/// Replaces the contents of `store` with those of `source`. The change takes effect at the next
+/// commit of `store`.
+pub(super) fn copy(source: &Store, store: &mut Store) -> io::Result<()> {
+    let (mut view, (from, to)) = (source.snapshot()?, io::pipe()?);
+    thread::scope(|scope| {
+        let writing = scope.spawn(move || {
+            let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
+            view.write_to(&mut to).and_then(|()| to.flush())
+        });
+        let restored = store.restore(&mut BufReader::with_capacity(BUFFER_BYTES, from));
+        // A failure at one end of the pipe also breaks the other end, so report the root cause.
+        match writing.join().expect("snapshot writer should not panic") {
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+            _ => restored,
+        }
+    })
 }

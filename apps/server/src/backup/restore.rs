@@ -10,22 +10,23 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use apps_common::{ReplayError, RestoreMode};
 use clap::Args;
 use littleraft::cluster::ReplicaId;
 use littleraft::raw::DurableStateMachine;
-use littleraft_archive::args::AccessArgs;
 use littleraft_archive::{Branch, Staging, TimelineId};
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};
-use super::point_in_time::PointInTimeStore;
-use super::{Backup, BackupArgs, PointInTimeArgs, PointInTimeError};
+use super::point_in_time::{copy, describe, replay};
+use super::{Backup, BackupArgs, PointInTimeArgs};
 use crate::config::{ConfigError, MemberArgs};
 use crate::data_dir::{self, log_dir, store_file};
 use crate::store::{Store, StoreError};
 
 /// The arguments of `snapshot restore`. The flags match those of etcdutl.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("timeline", |arg| arg.conflicts_with("revision")))]
 pub struct RestoreArgs {
     /// The backup.
     #[command(flatten)]
@@ -48,13 +49,9 @@ pub struct RestoreArgs {
     /// The point in time, if restoring from an archive.
     #[command(flatten)]
     pub moment: PointInTimeArgs,
-    /// Timeline ID that was printed when the first member was restored. Use it instead of a point
-    /// in time when restoring the other members.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["at", "at_cluster_time", "revision", "from_timeline"])]
-    pub timeline: Option<TimelineId>,
-    /// Whether to write the data directory and the archive.
+    /// The timeline to join, and whether to write the data directory and the archive.
     #[command(flatten)]
-    pub access: AccessArgs,
+    pub mode: RestoreMode,
 }
 
 impl RestoreArgs {
@@ -65,7 +62,7 @@ impl RestoreArgs {
             .to_str()
             .filter(|url| url.contains("://") || source.is_dir())
         {
-            None if self.moment.is_given() || self.timeline.is_some() => {
+            None if self.moment.is_given() || self.mode.timeline.is_some() => {
                 Err(RestoreError::NoArchive(source.clone()))
             }
             url => Ok(url),
@@ -115,7 +112,7 @@ pub enum RestoreError {
     NoArchive(PathBuf),
     /// The archive cannot be replayed to the requested point in time.
     #[error(transparent)]
-    Past(#[from] PointInTimeError),
+    Past(#[from] ReplayError),
     /// The data directory is not empty, or the restored files cannot be installed in it.
     #[error(transparent)]
     Staging(#[from] io::Error),
@@ -162,8 +159,8 @@ pub enum DataOrigin {
     Archive {
         /// A description of the point in time.
         moment: String,
-        /// The timeline of the new cluster, or `None` if the archive is read-only.
-        timeline: Option<TimelineId>,
+        /// The timeline of the new cluster.
+        timeline: TimelineId,
     },
 }
 
@@ -175,7 +172,7 @@ pub enum DataOrigin {
 /// Returns the same errors as [`restore`].
 pub fn check(args: &RestoreArgs) -> Result<String, RestoreError> {
     let mut args = args.clone();
-    args.access.dry_run = true;
+    args.mode.access.dry_run = true;
     Ok(build(&args)?.1)
 }
 
@@ -207,7 +204,7 @@ fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
         }
     };
     let (cluster, revision, origin, content) =
-        Staging::new(&data_dir).restore(args.access.dry_run, fill)?;
+        Staging::new(&data_dir).restore(args.mode.access.dry_run, fill)?;
     let restored = RestoredMember {
         id: own.id,
         cluster,
@@ -259,39 +256,24 @@ fn from_archive(
     member: Restoration,
     dir: &Path,
 ) -> Result<RestoreOutcome, RestoreError> {
-    let archive = args.moment.moment.open(url);
-    let archive = archive.and_then(|archive| args.access.apply(archive, args.timeline.is_none()));
-    let archive = archive.map_err(PointInTimeError::from)?;
-    let old = args
-        .moment
-        .replay(&archive, args.timeline, &dir.with_file_name(""))?;
-    let headroom = args.bump_revision.unwrap_or(BUMP);
-    let (member, Branch { id, revision }) = branch(&old, member, headroom)?;
+    let archive = args.mode.open(url, &args.moment.moment);
+    let archive = archive.map_err(ReplayError::from)?;
+    let target = args.mode.target(args.moment.target());
+    let old = replay(&archive, target, &dir.with_file_name(""))?;
+    let source = old.past.machine();
+    let (own, headroom) = (source.revision(), args.bump_revision.unwrap_or(BUMP));
+    let branched = old.past.branch(member, own, headroom);
+    let (member, Branch { id, revision }) = branched.map_err(ReplayError::from)?;
+    let member = member.first_command(bump::raise(revision.saturating_sub(own)));
     let cluster = make(
         dir,
         &member,
-        |store| old.copy_into(store),
+        |store| copy(source, store),
         |error| args.of_fill(error),
     )?;
-    let (moment, timeline) = (old.describe(), Some(id));
-    let timeline = timeline.filter(|_| args.timeline.is_some() || !args.access.read_only);
-    Ok((
-        cluster,
-        revision.cast_signed(),
-        DataOrigin::Archive { moment, timeline },
-        old.describe(),
-    ))
-}
-
-/// Creates or finds the new cluster's timeline, and gives `member` its ID and first revision.
-fn branch(
-    old: &PointInTimeStore,
-    member: Restoration,
-    headroom: u64,
-) -> Result<(Restoration, Branch), PointInTimeError> {
-    let (member, branch) = old.past.branch(member, old.revision(), headroom)?;
-    let raise = bump::raise(branch.revision.saturating_sub(old.revision()));
-    Ok((member.first_command(raise), branch))
+    let (moment, timeline) = (describe(&old), id);
+    let origin = DataOrigin::Archive { moment, timeline };
+    Ok((cluster, revision.cast_signed(), origin, describe(&old)))
 }
 
 /// Creates a member's log and store in `dir` and returns the cluster ID.

@@ -3,23 +3,23 @@
 
 mod bursts;
 
-use std::env;
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use apps_common::{ReplayError, ReplayedState};
 use littleraft::Context;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
 use littleraft_archive::time::Utc;
-use littleraft_archive::{Archive, RecoveryTarget, WallClock, WorkDir};
+use littleraft_archive::{Archive, RecoveryTarget, WallClock};
 use littleraft_cli::progress;
 use prost::Message;
 
 use self::bursts::{Burst, Bursts, Cause};
-use super::PointInTimeError;
-use super::point_in_time::empty_store;
+use super::point_in_time::{empty_store, scratch_dir};
 use crate::command::command::Kind;
 use crate::command::{Command, to_unix_nanos};
 use crate::store::{Store, StoreView};
@@ -33,19 +33,21 @@ struct DeletionTracker {
 }
 
 /// Lists the largest deletions after `since`, oldest first.
-pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, PointInTimeError> {
-    let dir = WorkDir::temporary(&env::temp_dir()).map_err(PointInTimeError::Directory)?;
+pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, ReplayError> {
+    let scratch = scratch_dir()?;
     let _sign = progress::busy("replaying");
     let clock = archive.wall_clock()?;
-    let new = || {
-        Ok(DeletionTracker {
-            store: empty_store(dir.path())?,
+    let create = |dir: &Path| {
+        empty_store(dir).map(|store| DeletionTracker {
+            store,
             since,
             clock: clock.clone(),
             bursts: Bursts::default(),
         })
     };
-    let past = archive.since(since).replay(new, RecoveryTarget::Newest)?;
+    let (archive, target) = (archive.since(since), RecoveryTarget::Newest);
+    let replayed = ReplayedState::unchecked(&archive, target, scratch.path(), create)?;
+    let past = &replayed.past;
     let bursts = past.machine().bursts.clone().finish();
     let (from, to, timeline) = (
         Utc(past.replayed_since().max(since)),
