@@ -26,6 +26,7 @@ pub mod reserve;
 mod restore;
 mod restore_command;
 pub mod shutdown;
+pub mod socket;
 mod status;
 mod throttle;
 pub mod timing;

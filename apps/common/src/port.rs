@@ -7,31 +7,22 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use socket2::{SockRef, TcpKeepalive};
+use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::disconnect::WatchedStream;
-use crate::shutdown;
 use crate::throttle::LogThrottle;
 use crate::tls::{Acceptor, Io, TlsError};
+use crate::{shutdown, socket};
 
 /// The number of file descriptors reserved for the log, snapshots and peer connections. No more
 /// than half of the open file limit is reserved.
 const RESERVE: u64 = 100;
-/// The open file limit to request on macOS, where the hard limit may be reported as unlimited.
-const FILES_MAX: u64 = 10_240;
-/// The listen backlog, which the OS may cap. It is large because all clients reconnect at once
-/// after a restart.
-const BACKLOG: i32 = 4096;
 /// The backoff between accept attempts while file descriptors are exhausted.
 const BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum interval between log messages about delayed connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
-
-/// TCP keepalive settings: idle time, probe interval and probe count.
-const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(30), Duration::from_secs(10), 3);
 
 /// Throttles the logging of failed handshakes, because any client can cause them at will.
 static REJECTED: LogThrottle = LogThrottle::every(Duration::from_secs(10));
@@ -64,13 +55,11 @@ impl Connection {
     #[cfg(target_os = "linux")]
     pub fn set_send_timeout(&self, timeout: Duration) {
         // This fails only if the client has disconnected.
-        let _ = SockRef::from(self.tcp.socket()).set_tcp_user_timeout(Some(timeout));
+        let _ = socket2::SockRef::from(self.tcp.socket()).set_tcp_user_timeout(Some(timeout));
     }
 
     /// Returns `None` if the handshake fails or the shutdown begins first.
     async fn establish(stream: TcpStream, from: SocketAddr, tls: &Acceptor) -> Option<Self> {
-        // This fails only if the client has disconnected.
-        stream.set_nodelay(true).ok()?;
         let tcp = WatchedStream::new(stream);
         match shutdown::unless_draining(tls.accept(tcp.clone())).await? {
             Ok(stream) => Some(Self { stream, from, tcp }),
@@ -97,11 +86,8 @@ impl Port {
     /// # Errors
     /// Returns an error if the listen backlog cannot be increased.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        let current = Some(maximum.unwrap_or(FILES_MAX));
-        // On failure, the old limit remains in effect.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
-        SockRef::from(&listener).listen(BACKLOG)?;
+        socket::raise_file_limit();
+        socket::raise_backlog(&listener)?;
         Ok(Self {
             listener,
             log: LogThrottle::every(LOG_INTERVAL),
@@ -131,20 +117,14 @@ impl Port {
     }
 
     /// Accepts the next client connection, waiting for a free file descriptor if necessary.
-    ///
-    /// If the client's host fails, TCP keepalive closes the connection after a minute. If the
-    /// connection has unacknowledged data, the retransmission timeout of the OS applies instead.
     pub async fn accept(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             let accepted = match check_fd_limit(&self.listener) {
-                Ok(()) => self.listener.accept().await,
+                Ok(()) => socket::accept(&self.listener).await,
                 Err(full) => Err(full),
             };
             match accepted {
-                Ok((stream, from)) => {
-                    keep_alive(&stream);
-                    return (stream, from);
-                }
+                Ok(accepted) => return accepted,
                 // The client disconnected before it was accepted.
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(error) => {
@@ -172,13 +152,4 @@ fn check_fd_limit(listener: &TcpListener) -> io::Result<()> {
              it with `ulimit -n`, or with `LimitNOFILE` in the systemd unit"
         )))
     }
-}
-
-fn keep_alive(stream: &TcpStream) {
-    let (time, interval, count) = KEEPALIVE;
-    let keepalive = TcpKeepalive::new().with_time(time);
-    let keepalive = keepalive.with_interval(interval).with_retries(count);
-    // Enabling keepalive fails only if the client has already disconnected, in which case the next
-    // read fails too.
-    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use apps_common::socket::raise_file_limit;
 use axum::http::Extensions;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -25,8 +25,6 @@ use crate::port::response_memory::MemoryBudget;
 use crate::port::tls::{self, Handshakes};
 use crate::work::Origin;
 
-/// The open file limit on macOS when the system reports no limit.
-const FILES_MAX: u64 = 10_240;
 /// The timeout for completing the TLS handshake and the first request.
 pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of bytes after which the server pauses reading from an anonymous client. The pause
@@ -58,12 +56,7 @@ pub(crate) struct ClientLimits {
 /// half is reserved for the replica, whose log must always be able to open files. Authenticated
 /// clients may send messages of up to `max_message_bytes` bytes.
 pub(crate) fn places(max_message_bytes: usize) -> ClientLimits {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let current = Some(maximum.unwrap_or(FILES_MAX));
-    // On failure, the old limit remains in effect.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(FILES_MAX);
-    let places = usize::try_from(files / 2).unwrap_or(usize::MAX);
+    let places = usize::try_from(raise_file_limit() / 2).unwrap_or(usize::MAX);
     ClientLimits {
         connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
         anonymous: AnonymousConnections::new(),

@@ -26,7 +26,6 @@ use super::anonymous::Call;
 use super::coalesce::Coalescing;
 use super::connections::{Client, Clients, Connection};
 use super::handler::Handler;
-use super::listener::KEEPALIVE;
 use super::request_memory::{Framing, Json};
 use super::response_memory;
 
@@ -39,6 +38,8 @@ const CALLS_MAX: u32 = 10_000;
 const WINDOW_BYTES: u32 = 256 << 20;
 /// The maximum size of HTTP/1 request headers.
 const HEADER_BYTES_MAX: usize = 64 << 10;
+/// The interval between HTTP/2 pings on an idle connection.
+const PING_INTERVAL: Duration = Duration::from_secs(60);
 /// The grace period between announcing the shutdown of an idle connection and closing it. A request
 /// that is already in flight is still served.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
@@ -111,7 +112,7 @@ fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
     builder
         .http2()
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEPALIVE)
+        .keep_alive_interval(PING_INTERVAL)
         .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
         // Allow a client to reset all of its concurrent requests at once, because their deadlines
         // may expire together. A limit is still needed, because a client could otherwise open and

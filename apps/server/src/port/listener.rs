@@ -2,32 +2,22 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use apps_common::socket::{accept, raise_backlog};
 use rustix::io::Errno;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
-use tonic::codegen::tokio_stream::StreamExt;
-use tonic::transport::server::TcpIncoming;
 
 use crate::config::Address;
-
-/// The size of the listen backlog, which the operating system may cap. It is large because all
-/// clients reconnect at once after a restart, and a client that finds the backlog full waits a
-/// second before retrying.
-const WAITING_MAX: u32 = 4096;
-/// The idle time before a keepalive probe is sent.
-pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// A client's raw byte stream.
 pub(crate) type Stream = Either<TcpStream, UnixStream>;
 
 /// A listener for client connections.
 pub(crate) enum Listener {
-    Tcp(TcpIncoming),
+    Tcp(TcpListener),
     Unix(Socket),
 }
 
@@ -39,7 +29,11 @@ impl Listener {
     /// Returns an error, without side effects, if the address is in use or cannot be bound.
     pub async fn new(address: &Address) -> io::Result<Self> {
         match address {
-            Address::Tcp(address) => Ok(listen(*address)?.into()),
+            Address::Tcp(address) => {
+                let port = TcpListener::bind(*address).await?;
+                raise_backlog(&port)?;
+                Ok(port.into())
+            }
             Address::Unix(path) => Ok(Self::Unix(Socket::new(path).await?)),
         }
     }
@@ -47,10 +41,7 @@ impl Listener {
     /// Waits for the next client.
     pub async fn accept(&mut self) -> io::Result<Stream> {
         match self {
-            Self::Tcp(port) => {
-                let next = port.next().await.expect("listener stream should never end");
-                Ok(Either::Left(next?))
-            }
+            Self::Tcp(port) => Ok(Either::Left(accept(port).await?.0)),
             Self::Unix(socket) => Ok(Either::Right(socket.listener.accept().await?.0)),
         }
     }
@@ -58,24 +49,8 @@ impl Listener {
 
 impl From<TcpListener> for Listener {
     fn from(port: TcpListener) -> Self {
-        let port = TcpIncoming::from(port).with_nodelay(Some(true));
-        Self::Tcp(port.with_keepalive(Some(KEEPALIVE)))
+        Self::Tcp(port)
     }
-}
-
-/// Listens on a TCP port.
-///
-/// # Errors
-///
-/// Returns an error if the address is in use or cannot be bound.
-pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(WAITING_MAX)
 }
 
 /// A Unix domain socket. Its file is removed on drop.

@@ -56,7 +56,7 @@ pub(super) fn serve(
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
     let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
-    runtime.block_on(async { super::check_peer_ports(config) })?;
+    super::check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, false)?;
     let builder = archive::attach(config, replica_builder(config, monitoring));
     archive::finish_restore(config)?;

@@ -46,7 +46,7 @@ use crate::metrics::Metrics;
 use crate::node::{Node, until};
 use crate::port::connections::{self, Clients};
 use crate::port::http;
-use crate::port::listener::{Listener, listen};
+use crate::port::listener::Listener;
 use crate::port::tls::Handshakes;
 use crate::store::{Reader, Store};
 use crate::traces::Traces;
@@ -175,7 +175,7 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
 /// replica does not bind the ports until it has opened its data directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
-        listen(*address).map_err(|source| ServeError::Listen {
+        std::net::TcpListener::bind(*address).map_err(|source| ServeError::Listen {
             address: Address::Tcp(*address),
             flag: "--listen-peer-urls",
             source,
