@@ -1,9 +1,9 @@
 //! The layout of a data directory: the log, plus either the store (full member) or a marker file
 //! (witness).
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use littleraft::storage::Identity;
@@ -118,6 +118,12 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
 /// Durably creates a directory and its missing parents. As in etcd, only the owner has access.
 pub(crate) fn make(dir: &Path) -> io::Result<()> {
     RealDisk.create_dir(dir)
+}
+
+/// Creates a private directory in the staging area of a restore, which syncs it. Missing parents
+/// are not created, because a signal handler may just have removed them.
+pub(crate) fn make_staged(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(dir)
 }
 
 /// Returns options that open a file or create it with owner-only permissions. The permissions

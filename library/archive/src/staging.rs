@@ -79,17 +79,27 @@ impl<'a> Staging<'a> {
             );
         }
         littleraft_tools::preserve_owner(self.data_dir, || {
-            let is_new = !self.data_dir.exists();
-            RealDisk.create_dir(self.data_dir).map_err(failed)?;
-            let _lock = crate::platform::lock_dir(self.data_dir).map_err(failed)?;
-            self.check_unused()?;
-            let created = if is_new { self.data_dir } else { &self.root };
-            let created = WorkDir::create(|| Ok(created.into())).map_err(failed)?;
-            let value = fill(&self.begin().map_err(failed)?)?;
+            // Declared first, so that the lock is held until a failed restore has been removed.
+            let mut lock = None;
+            let created = WorkDir::create(|| self.claim(&mut lock))?;
+            let partial = WorkDir::create(|| self.begin()).map_err(failed)?;
+            let value = fill(&self.target())?;
+            partial.keep();
             created.keep();
             self.commit().map_err(failed)?;
             Ok(value)
         })
+    }
+
+    /// Creates and locks the data directory. Returns the path to remove if the restore fails.
+    fn claim(&self, lock: &mut Option<fs::File>) -> io::Result<PathBuf> {
+        let failed = |error| self.explain(error);
+        let is_new = !self.data_dir.exists();
+        RealDisk.create_dir(self.data_dir).map_err(failed)?;
+        *lock = crate::platform::lock_dir(self.data_dir).map_err(failed)?;
+        self.check_unused()?;
+        let created = if is_new { self.data_dir } else { &self.root };
+        Ok(created.into())
     }
 
     /// Checks that the data directory contains at most an uncommitted restore.
@@ -115,11 +125,11 @@ impl<'a> Staging<'a> {
         io::Error::new(error.kind(), format!("cannot create {dir}: {error}"))
     }
 
-    /// Returns the path at which to create the restored directory.
+    /// Discards an uncommitted restore, and returns the empty directory for the new one.
     fn begin(&self) -> io::Result<PathBuf> {
         RealDisk.remove_dir(&self.root)?;
         RealDisk.create_dir(&self.partial)?;
-        Ok(self.target())
+        Ok(self.partial.clone())
     }
 
     /// Commits and installs the restored directory, whose files must already be synced.

@@ -27,7 +27,8 @@ struct Registry {
 /// is also removed on SIGHUP, unless the process ignores that signal.
 ///
 /// Creating the first `WorkDir` installs a handler that exits the process on these signals, so use
-/// this type only in short-lived commands.
+/// this type only in short-lived commands. Other threads keep running while the handler removes the
+/// directory, so create its subdirectories without their parents, unlike [`fs::create_dir_all`].
 #[derive(Debug)]
 pub struct WorkDir(PathBuf);
 
@@ -52,7 +53,8 @@ impl WorkDir {
         Self::temporary(existing.unwrap_or(Path::new(".")))
     }
 
-    /// Takes ownership of the directory that `create` creates.
+    /// Takes ownership of the directory that `create` creates. The signal handler is installed
+    /// first, and a signal that arrives during `create` is handled afterward.
     ///
     /// # Errors
     /// Returns an error if `create` fails or the signal handler cannot be installed.

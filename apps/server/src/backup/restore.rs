@@ -197,7 +197,7 @@ fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
     };
     let (url, data_dir) = (args.archive_url()?, args.data_dir());
     let fill = |dir: &Path| {
-        data_dir::make(dir)?;
+        data_dir::make_staged(dir)?;
         match url {
             Some(url) => from_archive(args, url, member(""), dir),
             None => from_file(args, member, dir),
