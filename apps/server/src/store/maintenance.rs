@@ -9,7 +9,7 @@ use super::Shared;
 use super::checkpoint::Checkpoint;
 use super::error::StoreError;
 use super::shrink::{Defragmenter, ShrinkReply};
-use super::space::SPACE_BYTES_MIN;
+use super::space::{SPACE_BYTES_MIN, SPACE_FACTOR};
 
 /// New records are flushed after this interval, or sooner once they reach `FLUSH_BYTES`.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
@@ -17,10 +17,6 @@ const FLUSH_BYTES: usize = 16 << 20;
 /// The limit on unflushed bytes. When the limit is exceeded, the applier blocks so that memory use
 /// stays bounded.
 const RECENT_BYTES_MAX: usize = 128 << 20;
-/// The free space required for a flush, as a multiple of the size of the new records.
-/// [`SPACE_BYTES_MIN`] is required in addition. The margin is needed because redb copies pages on
-/// write.
-const SPACE_FACTOR: u64 = 4;
 /// The ratio of the file size to the maximum size of redb's free page bitmap, which is written with
 /// each commit.
 const PAGES_PART: u64 = 4096;

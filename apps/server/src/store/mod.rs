@@ -560,7 +560,8 @@ impl Reader {
 
     /// Returns whether the disk is full, in which case puts must be rejected.
     pub fn is_full(&self) -> bool {
-        self.shared.disk.space().is_full()
+        let unflushed_bytes = self.shared.read().recent_bytes as u64;
+        self.shared.disk.space().is_full(unflushed_bytes)
     }
 
     /// Returns the latest compaction revision whose records have been removed from the file.

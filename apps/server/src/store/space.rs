@@ -13,6 +13,10 @@ use apps_common::reserve::{FREE_BYTES_MIN, Reserve, Usage};
 
 /// The minimum free space required for any write.
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;
+/// The free space required for a flush, as a multiple of the size of the new records.
+/// [`SPACE_BYTES_MIN`] is required in addition. The margin is needed because redb copies pages on
+/// write.
+pub const SPACE_FACTOR: u64 = 4;
 /// The minimum interval between free space checks triggered by requests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -25,7 +29,7 @@ pub struct Space {
     has_reserve: bool,
     /// Whether the last write lacked space, or the disk has no room for a complete reserve.
     full: AtomicBool,
-    /// Whether free space was below the minimum at the last check that a request triggered.
+    /// Whether free space was insufficient at the last check that a request triggered.
     /// `checked` holds the time of that check.
     scarce: AtomicBool,
     checked: Mutex<Option<Instant>>,
@@ -62,12 +66,19 @@ impl Space {
     /// Returns whether puts must be rejected to leave the remaining space for deletions and
     /// compactions. This method also rechecks the free space periodically, because there may be no
     /// writes to trigger a check.
-    pub fn is_full(&self) -> bool {
+    ///
+    /// Puts are also rejected before the unflushed records become too large to flush, because no
+    /// deletion can free any space until they have been flushed.
+    pub fn is_full(&self, unflushed_bytes: u64) -> bool {
         // Never wait for another thread's check, because the file system may hang.
         if let Ok(mut checked) = self.checked.try_lock()
             && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
         {
-            let scarce = self.free_bytes().is_some_and(|free| free < SPACE_BYTES_MIN);
+            // The additional multiple is a margin for the puts that are in progress.
+            let needed = unflushed_bytes * (SPACE_FACTOR + 1);
+            let scarce = self.reserve.usage().is_ok_and(|usage| {
+                usage.free < SPACE_BYTES_MIN || usage.free + usage.reserved < needed
+            });
             self.scarce.store(scarce, Ordering::Relaxed);
             *checked = Some(Instant::now());
         }
@@ -159,13 +170,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn puts_are_rejected_before_a_flush_becomes_impossible() {
+        let store = std::env::temp_dir().join("store");
+        let is_full = |unflushed_bytes| Space::around(&store).is_full(unflushed_bytes);
+        assert!(!is_full(1) && is_full(1 << 60));
+    }
+
+    #[test]
     fn deleted_reserve_does_not_mean_disk_full() {
         let dir = std::env::temp_dir().join(format!("little-raft-reserve-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("temp dir should be writable");
         let space = Space::with_reserve(&dir.join("store"));
         fs::remove_file(dir.join("reserve")).expect("reserve should exist");
         let has = space.has_for_write(1);
-        let is_full = space.is_full();
+        let is_full = space.is_full(0);
         space.maintain_reserve();
         let is_back = dir.join("reserve").exists();
         drop(fs::remove_dir_all(&dir));
