@@ -7,8 +7,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The timeout for a test, which is longer than any test takes on a busy host.
-pub const BOUND: Duration = Duration::from_secs(150);
+/// The timeout for a test, which is longer than any test takes on a busy host. The heaviest tests
+/// need 15 s of CPU time, and may get only a twentieth of a core.
+pub const BOUND: Duration = Duration::from_secs(600);
 
 /// Runs a test's future, and panics if it takes longer than `BOUND`.
 pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {

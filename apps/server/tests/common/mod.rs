@@ -18,9 +18,11 @@ use littleraft_launcher::client::Client;
 use littleraft_launcher::{MemberFlags, Process};
 pub use littleraft_launcher::{TestDir, free_port, free_url};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for one step of a test. It only detects hangs, so a busy host never reaches it.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sets a long election timeout, so that a busy host does not cause elections.
 pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
@@ -30,9 +32,27 @@ pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
         // The new timing is in effect on a server once that server has responded. Retry on errors,
         // because the request may be rejected during an election.
         while let Err(status) = client.set_timing(heartbeat, election).await {
-            assert!(started_at.elapsed() < START_TIMEOUT, "{status}");
+            assert!(started_at.elapsed() < TIMEOUT, "{status}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+    }
+}
+
+/// Repeats an idempotent request while it times out or the server is unavailable, which an election
+/// or a lagging member can cause at any time. Returns the first other result.
+pub async fn when_available<T, F>(mut request: impl FnMut() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    let started_at = Instant::now();
+    loop {
+        match request().await {
+            Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+                assert!(started_at.elapsed() < TIMEOUT, "{status}");
+            }
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -40,7 +60,7 @@ pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
 pub fn http(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
     stream
-        .set_read_timeout(Some(START_TIMEOUT))
+        .set_read_timeout(Some(TIMEOUT))
         .expect("timeout should be set");
     write!(
         stream,
@@ -272,7 +292,7 @@ impl Server {
         loop {
             match endpoint.connect().await {
                 Ok(channel) => return channel,
-                Err(error) if start.elapsed() > START_TIMEOUT => {
+                Err(error) if start.elapsed() > TIMEOUT => {
                     panic!("{}: {error}", self.client_url)
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,

@@ -8,9 +8,7 @@ use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
-use crate::common::{Server, disable_elections, free_url};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::common::{Server, TIMEOUT, disable_elections, free_url};
 
 async fn put(servers: &[Server], from: usize, key: &str) {
     put_value(servers, from, key, Bytes::from_static(b"value")).await;
@@ -62,6 +60,7 @@ pub async fn leader(servers: &[Server]) -> usize {
             }
         }
         assert!(start.elapsed() < TIMEOUT, "no leader was elected");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

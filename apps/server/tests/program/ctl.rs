@@ -4,11 +4,31 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use crate::bound::output;
+use crate::common::TIMEOUT;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Client timeouts that exceed the server's, so that a busy host does not reach them.
+const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
+/// The errors of commands that are not idempotent, if they have already taken effect.
+const ALREADY_DONE: [&str; 4] = [
+    "Peer URLs already exists",
+    "member not found",
+    "can only promote a learner member:",
+    "name already exists",
+];
 
+/// Runs the binary. A client command gets long timeouts, unless `args` contains a timeout.
 pub fn ctl(args: &[&str]) -> Output {
-    output(Command::new(env!("CARGO_BIN_EXE_little-raft")).args(args))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+    let has = |flag: &str| args.iter().any(|arg| arg.starts_with(flag));
+    if has("--endpoints") && !has("--command-timeout") {
+        command.args(LONG_TIMEOUTS);
+    }
+    output(command.args(args))
+}
+
+/// Runs a client command once.
+pub fn ctl_at(endpoints: &str, args: &[&str]) -> Output {
+    ctl(&[&["--endpoints", endpoints], args].concat())
 }
 
 pub fn text(bytes: &[u8]) -> String {
@@ -28,15 +48,35 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Repeats a command until it succeeds and returns its output.
+/// Repeats a command until it succeeds and returns its output. The output is empty if the command
+/// is not idempotent and an attempt that timed out has taken effect.
 pub fn soon(endpoints: &str, args: &[&str]) -> String {
-    let mut logged = None;
+    let (mut printed, mut has_timed_out) = (String::new(), false);
     until(&format!("{args:?}"), || {
-        let output = ctl(&[&["--endpoints", endpoints], args].concat());
-        logged = output.status.success().then(|| text(&output.stdout));
-        logged.is_some()
+        let output = ctl_at(endpoints, args);
+        let error = text(&output.stderr);
+        // The test harness shows this only if the test fails.
+        eprint!("{error}");
+        printed = text(&output.stdout);
+        has_timed_out |= error.contains("request timed out");
+        let is_done = has_timed_out && ALREADY_DONE.iter().any(|done| error.contains(done));
+        output.status.success() || is_done
     });
-    logged.expect("wait should have set a value")
+    printed
+}
+
+/// Repeats a command that must fail until its error contains `reason`, because an election can
+/// cause other errors. Returns the output of the last attempt.
+pub fn rejected(endpoints: &str, args: &[&str], reason: &str) -> Output {
+    let mut last = None;
+    until(&format!("{args:?} to fail with {reason:?}"), || {
+        let output = last.insert(ctl_at(endpoints, args));
+        assert!(!output.status.success(), "{args:?}: {output:?}");
+        let error = text(&output.stderr);
+        eprint!("{error}");
+        error.contains(reason)
+    });
+    last.expect("wait should have set a value")
 }
 
 /// Returns the rows of `member list`.

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::bound::output;
-use crate::common::free_url;
+use crate::common::{TIMEOUT, free_url};
 use crate::ctl::{self, soon};
 use crate::fixtures::{FailedStart, PROGRAM, SeededServer};
 
@@ -61,7 +61,7 @@ fn server_killed_during_bootstrap_starts_again() {
 fn until_there(path: &Path) {
     let started_at = Instant::now();
     while !path.exists() {
-        assert!(started_at.elapsed() < Duration::from_secs(20), "{path:?}");
+        assert!(started_at.elapsed() < TIMEOUT, "{path:?}");
         thread::sleep(Duration::from_micros(100));
     }
 }

@@ -10,9 +10,7 @@ use serde_json::{Value, json};
 
 use crate::bound;
 use crate::common::skipped::skipped;
-use crate::common::{Server, http};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::common::{Server, TIMEOUT, http};
 
 /// A response that is being read.
 struct HttpResponse {

@@ -1,13 +1,13 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
-use std::process::{Command, Output};
+use std::process::Command;
 
 use serde_json::Value;
 
-use crate::bound::output;
+use crate::bound::block_on;
 use crate::common::skipped::skipped;
-use crate::common::{Server, free_port, free_url};
-use crate::ctl::until;
+use crate::common::{Server, disable_elections, free_port, free_url};
+use crate::ctl::{ctl_at, rejected, soon, text, until};
 
 fn endpoints(servers: &[&Server]) -> String {
     let urls: Vec<&str> = servers
@@ -15,37 +15,6 @@ fn endpoints(servers: &[&Server]) -> String {
         .map(|server| &server.client_url[..])
         .collect();
     urls.join(",")
-}
-
-fn ctl(endpoints: &str, args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
-    output(command.args(["--endpoints", endpoints]).args(args))
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-/// Runs a command that must succeed and returns its output.
-fn done(endpoints: &str, args: &[&str]) -> String {
-    let output = ctl(endpoints, args);
-    assert!(
-        output.status.success(),
-        "{args:?}: {}",
-        text(&output.stderr)
-    );
-    text(&output.stdout)
-}
-
-/// Repeats a command until it succeeds, since a new cluster may have no leader yet.
-fn soon(endpoints: &str, args: &[&str]) -> String {
-    let mut logged = None;
-    until(&format!("{args:?}"), || {
-        let output = ctl(endpoints, args);
-        logged = output.status.success().then(|| text(&output.stdout));
-        logged.is_some()
-    });
-    logged.expect("wait should have set a value")
 }
 
 /// Returns the columns of `member list`: id, status, name, peer URL, client URL, is learner.
@@ -65,7 +34,7 @@ fn is_voter(endpoints: &str, peer_url: &str) -> bool {
 }
 
 fn leader(endpoints: &str) -> Option<String> {
-    let status = ctl(endpoints, &["status", "-w", "json"]);
+    let status = ctl_at(endpoints, &["status", "-w", "json"]);
     let status: Value = serde_json::from_slice(&status.stdout).ok()?;
     let leader = status[0]["Status"]["leader"].as_u64()?;
     Some(format!("{leader:x}"))
@@ -93,7 +62,7 @@ fn member_is_added_catches_up_and_is_removed() {
     });
 
     let peer = free_url();
-    let added = done(&all, &["member", "add", "four", "--peer-urls", &peer]);
+    let added = soon(&all, &["member", "add", "four", "--peer-urls", &peer]);
     let cluster = three[0].flag("--initial-cluster");
     assert!(added.contains(" added to cluster "), "{added}");
     assert!(added.contains("ETCD_NAME=\"four\""), "{added}");
@@ -108,7 +77,7 @@ fn member_is_added_catches_up_and_is_removed() {
     // the flags that `member add` printed.
     let mut four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    assert_eq!(done(&four.client_url, &["get", "key7"]), "key7\nx\n");
+    assert_eq!(soon(&four.client_url, &["get", "key7"]), "key7\nx\n");
     let listed = row(&four.client_url, &peer).expect("member should be listed");
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
     assert_eq!(
@@ -123,10 +92,10 @@ fn member_is_added_catches_up_and_is_removed() {
     four.set_flag("--initial-cluster-state", "new");
     four.restart();
     until("the member to restart", || {
-        ctl(&four.client_url, &["get", "key7"]).status.success()
+        ctl_at(&four.client_url, &["get", "key7"]).status.success()
     });
 
-    let removed = done(&all, &["member", "remove", &listed[0]]);
+    let removed = soon(&all, &["member", "remove", &listed[0]]);
     assert!(
         removed.contains(&format!("Member {:>16} removed from cluster", listed[0])),
         "{removed}"
@@ -145,14 +114,14 @@ fn member_is_added_catches_up_and_is_removed() {
     // A server with an empty data directory joins with the old member's address, and therefore gets
     // the old member's ID.
     drop(four);
-    done(&all, &["member", "add", "again", "--peer-urls", &peer]);
+    soon(&all, &["member", "add", "again", "--peer-urls", &peer]);
     assert_eq!(
         row(&all, &peer).expect("member should be listed")[1],
         "unstarted"
     );
     let again = Server::joining("again", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    assert_eq!(done(&again.client_url, &["get", "key7"]), "key7\nx\n");
+    assert_eq!(soon(&again.client_url, &["get", "key7"]), "key7\nx\n");
 }
 
 /// As with etcd, service units often pass the bootstrap flags only on the first start.
@@ -188,9 +157,7 @@ fn returning_member_follows_leader_added_in_its_absence() {
     });
     three[2].kill();
     let peer = free_url();
-    // Use a long timeout, because the killed member may have been the leader.
-    let add = ["--command-timeout=20s", "member", "add", "four"];
-    done(&all, &[&add[..], &["--peer-urls", &peer]].concat());
+    soon(&all, &["member", "add", "four", "--peer-urls", &peer]);
     let cluster = three[0].flag("--initial-cluster");
     let four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
@@ -198,10 +165,10 @@ fn returning_member_follows_leader_added_in_its_absence() {
         .expect("member should be listed")
         .swap_remove(0);
     until("the new member to become leader", || {
-        ctl(&all, &["move-leader", &id]);
+        ctl_at(&all, &["move-leader", &id]);
         leader(&all).as_ref() == Some(&id)
     });
-    done(&four.client_url, &["put", "key", "y"]);
+    soon(&four.client_url, &["put", "key", "y"]);
     three[2].restart();
     assert_eq!(soon(&three[2].client_url, &["get", "key"]), "key\ny\n");
 }
@@ -217,18 +184,8 @@ fn initial_member_with_lost_disk_is_replaced_at_same_address() {
         .swap_remove(0);
     three[2].kill();
     std::fs::remove_dir_all(three[2].flag("--data-dir")).expect("path should exist");
-    done(&all, &["--command-timeout=20s", "member", "remove", &id]);
-    done(
-        &all,
-        &[
-            "--command-timeout=20s",
-            "member",
-            "add",
-            "m2",
-            "--peer-urls",
-            &peer,
-        ],
-    );
+    soon(&all, &["member", "remove", &id]);
+    soon(&all, &["member", "add", "m2", "--peer-urls", &peer]);
     three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
     until("the new member to become a voter", || is_voter(&all, &peer));
@@ -241,7 +198,7 @@ fn promote_move_leader_and_update_peer_url() {
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     let peer = free_url();
-    let added = done(
+    let added = soon(
         &all,
         &["member", "add", "four", "--learner", "--peer-urls", &peer],
     );
@@ -249,14 +206,9 @@ fn promote_move_leader_and_update_peer_url() {
     let id = row(&all, &peer)
         .expect("member should be listed")
         .swap_remove(0);
-    let rejected = ctl(&all, &["member", "promote", &id]);
-    let logged = text(&rejected.stderr);
-    assert!(
-        logged
-            .contains("etcdserver: can only promote a learner member which is in sync with leader"),
-        "{logged}"
-    );
-    assert_eq!(rejected.status.code(), Some(1));
+    let lags = "etcdserver: can only promote a learner member which is in sync with leader";
+    let output = rejected(&all, &["member", "promote", &id], lags);
+    assert_eq!(output.status.code(), Some(1));
 
     let cluster = three[0].flag("--initial-cluster");
     let mut four = Server::joining("four", &peer, &cluster, &[]);
@@ -267,7 +219,9 @@ fn promote_move_leader_and_update_peer_url() {
     );
     until("the new member to become a voter", || is_voter(&all, &peer));
 
-    let all = endpoints(&[&three[0], &three[1], &three[2], &four]);
+    let servers = [&three[0], &three[1], &three[2], &four];
+    let all = endpoints(&servers);
+    block_on(async { disable_elections(servers.map(Server::client)).await });
     let from = leader(&all).expect("cluster should have a leader");
     let moved = soon(&all, &["move-leader", &id]);
     assert_eq!(
@@ -277,11 +231,13 @@ fn promote_move_leader_and_update_peer_url() {
     assert_eq!(leader(&four.client_url), Some(id.clone()));
     // The leader is now the fourth server, which is not among the endpoints.
     let others = endpoints(&three.iter().collect::<Vec<_>>());
-    let rejected = ctl(&others, &["move-leader", &from]);
-    assert!(text(&rejected.stderr).contains("no leader endpoint given at --endpoints"));
+    let reason = "no leader endpoint given at --endpoints";
+    rejected(&others, &["move-leader", &from], reason);
 
+    // The restart of the leader requires an election.
+    soon(&all, &["timing", "set", "--election=1s"]);
     let new_peer = free_url();
-    let updated = done(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
+    let updated = soon(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
     assert!(
         updated.contains(&format!("Member {id:>16} updated in cluster")),
         "{updated}"
@@ -292,7 +248,7 @@ fn promote_move_leader_and_update_peer_url() {
     four.set_flag("--initial-cluster", &format!("{cluster},four={new_peer}"));
     four.restart();
     until("the member to restart", || {
-        ctl(&four.client_url, &["get", "key"]).status.success()
+        ctl_at(&four.client_url, &["get", "key"]).status.success()
     });
     assert_eq!(
         row(&all, &new_peer).expect("member should be listed")[0],
@@ -309,7 +265,7 @@ fn timing_change_applies_to_all_members() {
         first.starts_with("heartbeat 50ms, election 1s (from this replica's flags"),
         "{first}"
     );
-    let set = done(
+    let set = soon(
         &all,
         &[
             "timing",
@@ -321,7 +277,7 @@ fn timing_change_applies_to_all_members() {
         ],
     );
     assert_eq!(set, "heartbeat 60ms, election 900ms (all replicas)\n");
-    let one = done(&all, &["timing", "set", "--election=1s"]);
+    let one = soon(&all, &["timing", "set", "--election=1s"]);
     assert_eq!(one, "heartbeat 60ms, election 1s (all replicas)\n");
     for server in &three {
         let there = soon(&server.client_url, &["timing", "get"]);
@@ -445,7 +401,7 @@ fn invalid_arguments_are_reported() {
         ),
     ];
     for (args, code, logged) in cases {
-        let rejected = ctl(&all, args);
+        let rejected = ctl_at(&all, args);
         let stderr = text(&rejected.stderr);
         assert!(stderr.contains(logged), "{args:?}: {stderr}");
         assert_eq!(rejected.status.code(), Some(*code), "{args:?}: {stderr}");
@@ -475,17 +431,13 @@ fn removal_that_would_lose_quorum_is_rejected() {
     let (needed, dead) = (id(&three[1]), id(&three[2]));
     three[2].kill();
     soon(&all, &["get", "key"]);
-    let rejected = ctl(&all, &["member", "remove", &needed]);
-    assert!(
-        text(&rejected.stderr).contains("etcdserver: unhealthy cluster"),
-        "{}",
-        text(&rejected.stderr)
-    );
+    let reason = "etcdserver: unhealthy cluster";
+    rejected(&all, &["member", "remove", &needed], reason);
     soon(&all, &["member", "remove", &dead]);
     assert_eq!(members(&all).len(), 2);
 
     // A server can remove itself and still respond to the request.
-    done(&three[1].client_url, &["member", "remove", &needed]);
+    soon(&three[1].client_url, &["member", "remove", &needed]);
     assert_eq!(ended(&mut three[1]), Some(0), "{}", three[1].logged());
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
@@ -507,7 +459,7 @@ fn member_awaiting_snapshot_does_not_log_add_hint() {
         );
     }
     let peer = free_url();
-    done(
+    soon(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );
@@ -549,7 +501,7 @@ fn joining_member_logs_what_it_waits_for() {
             .logged()
             .contains("waiting for the leader to contact this member; if it is new, run")
     });
-    done(
+    soon(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );

@@ -10,10 +10,8 @@ use std::time::{Duration, Instant};
 
 use crate::bound;
 use crate::common::skipped::skipped;
-use crate::common::{Server, free_url, http};
+use crate::common::{Server, TIMEOUT, free_url, http};
 use crate::ctl::{soon, until};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
 const NAMES: &[&str] = &[

@@ -2,26 +2,17 @@
 //! lost if either full replica fails.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
 use crate::bound::{block_on, output};
-use crate::common::{Server, free_url};
+use crate::common::{Server, TIMEOUT, disable_elections, free_url};
+use crate::ctl::{ctl_at, rejected, soon, text};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const WITNESS: usize = 2;
-
-fn run(endpoints: &str, args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
-    output(command.args(["--endpoints", endpoints]).args(args))
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
 
 fn until<T>(what: &str, mut send_request: impl FnMut() -> Option<T>) -> T {
     let started_at = Instant::now();
@@ -41,25 +32,8 @@ fn until<T>(what: &str, mut send_request: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Repeats a command until it succeeds and returns its output.
-fn soon(endpoints: &str, args: &[&str]) -> String {
-    until(&format!("{args:?}"), || {
-        let output = run(endpoints, args);
-        output.status.success().then(|| text(&output.stdout))
-    })
-}
-
-fn rejected(endpoints: &str, args: &[&str], why: &str) {
-    let output = run(endpoints, args);
-    let logged = text(&output.stderr);
-    assert!(
-        !output.status.success() && logged.contains(why),
-        "{args:?}: {logged}"
-    );
-}
-
 fn status(server: &Server) -> Option<Value> {
-    let output = run(&server.client_url, &["status", "-w", "json"]);
+    let output = ctl_at(&server.client_url, &["status", "-w", "json"]);
     let answers: Value = serde_json::from_slice(&output.stdout).ok()?;
     let status = answers[0]["Status"].clone();
     status.is_object().then_some(status)
@@ -103,10 +77,10 @@ fn all_keys(server: &Server) -> usize {
 
 /// Writes all keys and waits for each acknowledgement.
 fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str) {
-    let started_at = Instant::now();
     block_on(async {
         let mut kv = server.kv().await;
         for key in keys {
+            let started_at = Instant::now();
             let request = PutRequest {
                 key: key.into(),
                 value: value.to_owned().into(),
@@ -172,6 +146,7 @@ fn witness_uses_little_disk_space() {
 #[test]
 fn witness_identifies_itself_and_redirects_clients() {
     let three = Server::two_and_a_witness();
+    block_on(async { disable_elections(three[..WITNESS].iter().map(Server::client)).await });
     let leads = leader(&three);
     let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
     let follows = until("the witness to know the leader", || {

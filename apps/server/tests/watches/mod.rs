@@ -2,8 +2,6 @@
 
 #![allow(dead_code)] // not every test binary uses every helper
 
-use std::time::Duration;
-
 use littleraft_api::etcdserverpb::watch_client::WatchClient;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{
@@ -15,7 +13,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::common::TIMEOUT;
 
 pub struct Watches {
     requests: Sender<WatchRequest>,

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use crate::watches::{Watches, watch};
 
 /// The timeout for receiving an event.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Listener {
     watches: Watches,
