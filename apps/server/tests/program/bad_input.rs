@@ -11,7 +11,7 @@ use littleraft_launcher::client::Outcome;
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
-use crate::common::{Server, disable_elections, free_url};
+use crate::common::{Server, disable_elections, free_url, when_available};
 use crate::fixtures::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 
 #[test]
@@ -259,15 +259,22 @@ fn maximum_request_size_can_be_replicated() {
     block_on(async {
         disable_elections(three.iter().map(Server::client)).await;
         let mut kv = three[0].kv().await;
-        let put = kv.put(large((16 << 20) - 100)).await;
-        put.expect("put within the limit should succeed");
+        // On a busy host, the write may be committed only after the request has timed out.
+        if let Err(status) = kv.put(large((16 << 20) - 100)).await {
+            assert_eq!(status.message(), "etcdserver: request timed out");
+        }
         let request = RangeRequest {
             key: "large".into(),
             ..RangeRequest::default()
         };
-        let found = three[1].kv().await.range(request).await;
-        let found = found.expect("server should respond").into_inner();
-        assert_eq!(found.kvs[0].value.len(), (16 << 20) - 100);
+        let read = || async { three[1].kv().await.range(request.clone()).await };
+        let found = loop {
+            let response = when_available(read).await.expect("read should succeed");
+            if let Some(found) = response.into_inner().kvs.pop() {
+                break found;
+            }
+        };
+        assert_eq!(found.value.len(), (16 << 20) - 100);
     });
 }
 

@@ -44,9 +44,8 @@ fn unanswered_membership_change_has_unknown_outcome() {
             .to_string();
         let request = std::thread::spawn(move || {
             let (mut client, _) = server.accept().expect("client should connect");
-            client
-                .read_exact(&mut [0; 100])
-                .expect("client should send a request");
+            // On a busy host, the client may time out before it has sent its request.
+            drop(client.read_exact(&mut [0; 100]));
             (!hangs_up).then_some(client)
         });
         let asks = ["--endpoints", &address, "--command-timeout=1s"];

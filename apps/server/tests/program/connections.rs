@@ -222,13 +222,13 @@ fn full_url_is_accepted_as_authority() {
 }
 
 /// Each deadline is sent as a distinct header value, so many deadlines fill the connection's HPACK
-/// table.
+/// table. It has room for fewer than 80 of them.
 #[test]
 fn connection_survives_many_distinct_deadlines() {
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
-        for number in 0..1_000 {
+        for number in 0..300 {
             let mut request = tonic::Request::new(RangeRequest {
                 key: "key".into(),
                 ..RangeRequest::default()

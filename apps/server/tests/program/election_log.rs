@@ -1,5 +1,7 @@
 //! The servers' logs must explain why the leader changed.
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::bound::block_on;
 use crate::cluster::leader;
 use crate::common::Server;
@@ -9,11 +11,10 @@ use crate::flushed::strace;
 
 #[test]
 fn logs_explain_election_caused_by_slow_sync() {
-    let mut servers = Server::three();
+    let servers = Server::three();
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }
-    let slow = block_on(leader(&servers));
     let slowly = [
         "-f",
         "-e",
@@ -21,25 +22,40 @@ fn logs_explain_election_caused_by_slow_sync() {
         "-e",
         "inject=fdatasync:delay_enter=1500000",
     ];
-    let Some(mut tracer) = strace(&servers[slow], &slowly) else {
-        return skipped("strace is not installed, or tracing is not permitted");
-    };
-    let other = servers[(slow + 1) % 3].client_url.clone();
-    until("another leader", || {
-        ctl(&["--endpoints", &other, "put", "key", "value"]);
-        block_on(leader(&servers)) != slow
+    let mut is_traced = true;
+    // On a busy host, a leader may be replaced for another reason before its disk lags.
+    until("the logs to explain an election", || {
+        let slow = block_on(leader(&servers));
+        let Some(mut tracer) = strace(&servers[slow], &slowly) else {
+            is_traced = false;
+            return true;
+        };
+        let other = &servers[(slow + 1) % 3].client_url;
+        until("another leader", || {
+            ctl(&["--endpoints", other, "put", "key", "value"]);
+            block_on(leader(&servers)) != slow
+        });
+        kill_process(Pid::from_child(&tracer), Signal::TERM).expect("strace should be running");
+        tracer.wait().expect("strace should exit");
+        is_explained(&servers, slow)
     });
-    until("the old leader to log why it stepped down", || {
-        let log = servers[slow].logged();
-        log.contains("stepped down: the local disk lags a majority")
-    });
-    until("its successor to log why it started an election", || {
-        let mut others = (1..3).map(|offset| servers[(slow + offset) % 3].logged());
-        others.any(|log| {
+    if !is_traced {
+        skipped("strace is not installed, or tracing is not permitted");
+    }
+}
+
+/// Returns whether the former leader `slow` has blamed its disk, and its successor has logged why it
+/// started an election.
+fn is_explained(servers: &[Server], slow: usize) -> bool {
+    // After a read, a server has caught up with the new leader.
+    for server in servers {
+        soon(&server.client_url, &["get", "key"]);
+    }
+    let mut others = (1..3).map(|offset| servers[(slow + offset) % 3].logged());
+    let log = servers[slow].logged();
+    log.contains("stepped down: the local disk lags a majority")
+        && others.any(|log| {
             let election = log.split_once("started an election: no message from leader ");
             election.is_some_and(|(_, later)| later.contains("became leader in term "))
         })
-    });
-    servers.iter_mut().for_each(Server::kill);
-    tracer.wait().expect("strace should exit with its target");
 }

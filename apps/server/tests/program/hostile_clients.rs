@@ -6,7 +6,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -24,7 +23,7 @@ use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
 use crate::common::authority::Authority;
-use crate::common::{Server, TestDir, disable_elections, free_port, http};
+use crate::common::{Server, TIMEOUT, TestDir, disable_elections, free_port, http, when_available};
 use crate::ctl::until;
 use crate::hostile::*;
 
@@ -121,7 +120,7 @@ fn unauthenticated_clients_can_send_only_small_messages() {
             TcpStream::connect(server.address()).expect("server should accept connections");
         let head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: 2000000\r\n\r\n{";
         text.write_all(head).expect("request should be sent");
-        let limited = text.set_read_timeout(Some(Duration::from_secs(20)));
+        let limited = text.set_read_timeout(Some(TIMEOUT));
         limited.expect("timeout should be set");
         let mut status = String::new();
         let read = BufReader::new(text).read_line(&mut status);
@@ -170,8 +169,10 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     };
     // The HPACK-encoded request headers: method (POST), scheme (http), path and content type.
     let head = b"\x83\x86\x04\x1f/etcdserverpb.Auth/Authenticate\x0f\x10\x10application/grpc";
-    let calls = (1..20).step_by(2);
+    let calls = (3..22).step_by(2);
     let mut burst = HTTP_2.to_vec();
+    // Without a complete request, the server would close the connection after 30 seconds.
+    burst.extend(frame(1, 5, 1, b"\x82\x86\x04\x08/version"));
     burst.extend(calls.clone().flat_map(|call| {
         let length = frame(0, 0, call, b"\0\0\0\x3e\x80");
         [frame(1, 4, call, head), length].concat()
@@ -382,13 +383,14 @@ fn lagging_member_enforces_newly_enabled_authentication() {
         fill(&other, 5000).await;
         add_users(&other).await;
 
-        let mut kv = KvClient::new(at_lagging);
+        let kv = KvClient::new(at_lagging);
         let compaction = CompactionRequest {
             revision: 2,
             physical: false,
         };
         let resume = async { lagging.resume() };
-        let (compacted, ()) = tokio::join!(biased; kv.compact(compaction), resume);
+        let compact = when_available(|| async { kv.clone().compact(compaction).await });
+        let (compacted, ()) = tokio::join!(biased; compact, resume);
         let rejected = compacted.expect_err("compaction should require authentication now");
         assert_eq!(rejected.message(), "etcdserver: user name is empty");
     });
@@ -423,7 +425,7 @@ fn watch_stream_ends_after_last_request_and_last_watch() {
         let requests = stream::iter(watch_and_cancel());
         let answer = call(server.channel().await, WATCH, "", requests).await;
         let answers = count_messages(answer.expect("stream should open"));
-        let answers = timeout(Duration::from_secs(20), answers).await;
+        let answers = timeout(TIMEOUT, answers).await;
         assert_eq!(
             answers
                 .expect("stream should end in time")
@@ -436,7 +438,7 @@ fn watch_stream_ends_after_last_request_and_last_watch() {
 #[test]
 fn client_with_backlog_of_small_messages_gets_all_responses() {
     const MESSAGES: usize = 60_000;
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         server.channel().await;
         let endpoint =
@@ -446,6 +448,8 @@ fn client_with_backlog_of_small_messages_gets_all_responses() {
             .connect()
             .await;
         let channel = channel.expect("server should accept connections");
+        // The limits for unauthenticated connections apply until the first request is handled.
+        fill(&channel, 1).await;
         let renew = async |_| {
             let (sent, are_sent) = oneshot::channel::<()>();
             let renewals = stream::repeat(framed(&LeaseKeepAliveRequest { id: 1 }));

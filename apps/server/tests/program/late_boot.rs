@@ -88,8 +88,12 @@ fn member_without_a_store_waits_for_its_peers() {
         began.elapsed() > 35 * ELECTION_TIMEOUT
     });
 
-    three[0].restart();
-    three[2].restart();
+    for index in [0, 2] {
+        // The repair needs a leader that stays in office for ten election timeouts, which the short
+        // timeout prevents on a busy host.
+        three[index].set_flag("--election-timeout", "400");
+        three[index].restart();
+    }
     let url = &three[1].client_url;
     soon(url, &["put", "it", "serves"]);
     assert_eq!(

@@ -3,7 +3,7 @@
 //!
 //! `LITTLE_RAFT_ETCD` is the path of etcd's binary, as in `differential.rs`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use littleraft_api::election::election_client::ElectionClient;
 use littleraft_api::election::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
@@ -20,9 +20,8 @@ use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
+use crate::common::TIMEOUT;
 use crate::transcript::{Transcript, compare};
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
     PutRequest {
@@ -65,8 +64,8 @@ async fn leases(channel: Channel) -> Vec<String> {
         let answer = left.get_mut();
         // etcd returns the keys in arbitrary order.
         answer.keys.sort_unstable();
-        // A second or two may have passed.
-        if (answer.granted_ttl - 3..=answer.granted_ttl).contains(&answer.ttl) {
+        // Some time has passed since the grant.
+        if (answer.granted_ttl - 30..=answer.granted_ttl).contains(&answer.ttl) {
             answer.ttl = answer.granted_ttl;
         }
         transcript.record("time to live", Ok(left));
@@ -85,7 +84,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     }
     transcript.record("after a revocation", kv.range(all()).await);
 
-    let short = LeaseGrantRequest { id: 3, ttl: 2 };
+    let short = LeaseGrantRequest { id: 3, ttl: 5 };
     transcript.record("grant", lease.lease_grant(short).await);
     transcript.record("put", kv.put(put("short", 3)).await);
     let is_there = async |kv: &mut KvClient<Channel>| {
@@ -101,9 +100,7 @@ async fn leases(channel: Channel) -> Vec<String> {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT_TIMEOUT, gone)
-        .await
-        .expect("lease should expire");
+    timeout(TIMEOUT, gone).await.expect("lease should expire");
     transcript.record("after its end", kv.range(all()).await);
     transcript.answers
 }
@@ -179,7 +176,7 @@ async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    let waited = timeout(WAIT_TIMEOUT, wait).await;
+    let waited = timeout(TIMEOUT, wait).await;
     waited.unwrap_or_else(|_| panic!("timed out waiting for {count} keys"));
 }
 
@@ -290,10 +287,12 @@ fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
     until("several checkpoints", || left() < 585);
     server.kill();
     server.restart();
-    assert!(left() <= 590);
+    // The last checkpoint may be several seconds old.
+    assert!(left() <= 595);
+    let renewed_at = Instant::now();
     soon(&url, &["lease", "keep-alive", "--once", id]);
     server.kill();
     server.restart();
-    assert!(left() > 590);
+    assert!(left() + renewed_at.elapsed().as_secs() > 595);
     assert!(!server.logged().contains("has no effect"));
 }

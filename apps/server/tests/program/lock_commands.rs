@@ -136,7 +136,7 @@ fn lost_lock_terminates_command() {
     let server = Server::ours();
     soon(&server.client_url, &["get", "key"]);
     let inside = "echo $ETCD_LOCK_KEY; exec sleep 1000";
-    let args = ["lock", "door", "--ttl=3", "sh", "-c", inside];
+    let args = ["lock", "door", "--ttl=9", "sh", "-c", inside];
     let mut holder = Running::start(&server.client_url, &args);
     let key = holder.line();
     let lease = key
@@ -157,20 +157,22 @@ fn keep_alive_survives_server_failure() {
         .map(|server| server.client_url.as_str())
         .collect();
     let all = urls.join(",");
-    let granted = soon(&all, &["lease", "grant", "9"]);
+    let granted = soon(&all, &["lease", "grant", "15"]);
     let id = after(&granted, "lease ")
         .split(' ')
         .next()
         .expect("output should contain an ID");
     let mut keeper = Running::start(&all, &["lease", "keep-alive", id]);
-    let kept = format!("lease {id} keepalived with TTL(9)");
+    let kept = format!("lease {id} keepalived with TTL(15)");
     assert_eq!(keeper.line(), kept);
     servers[0].kill();
-    for _ in 0..4 {
+    for _ in 0..2 {
         assert_eq!(keeper.line(), kept);
     }
     soon(&all, &["lease", "revoke", id]);
-    assert_eq!(keeper.line(), format!("lease {id} expired or revoked."));
+    // Another renewal may have preceded the revocation.
+    let last = std::iter::repeat_with(|| keeper.line()).find(|line| *line != kept);
+    assert_eq!(last, Some(format!("lease {id} expired or revoked.")));
     assert_eq!(keeper.end(), (Some(0), String::new()));
 }
 

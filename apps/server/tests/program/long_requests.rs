@@ -25,7 +25,7 @@ fn memory_kb(server: &Server) -> u64 {
 fn sorting_by_value_does_not_hold_all_values_in_memory() {
     // A transaction may read 64 MiB.
     const MEGABYTES: u64 = 48;
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {

@@ -25,7 +25,6 @@ fn server_without_quorum_is_live_but_not_ready() {
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }
-    let ready = servers[0].page("/readyz?verbose");
     let checks = [
         "[+]data_corruption ok",
         "[+]serializable_read ok",
@@ -33,8 +32,13 @@ fn server_without_quorum_is_live_but_not_ready() {
         "[+]non_learner ok",
         "ok\n",
     ];
-    assert!(ready.ends_with(&checks.join("\n")), "{ready}");
-    assert!(servers[0].page("/readyz").ends_with("\r\n\r\nok\n"));
+    // A server is not ready during an election.
+    for (path, end) in [
+        ("/readyz?verbose", checks.join("\n")),
+        ("/readyz", "\r\n\r\nok\n".to_owned()),
+    ] {
+        until(&end, || servers[0].page(path).ends_with(&end));
+    }
     for verbose in ["verbose", "verbose=true", "exclude=x&verbose=1"] {
         let lives = servers[0].page(&format!("/livez?{verbose}"));
         assert!(lives.contains("[+]serializable_read ok\nok\n"), "{lives}");

@@ -165,7 +165,7 @@ fn custom_orders_and_filters_are_rejected_like_etcd() {
 #[cfg(target_os = "linux")]
 #[test]
 fn unread_streams_use_little_memory_and_block_nothing() {
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..50 {

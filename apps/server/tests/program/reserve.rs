@@ -14,20 +14,18 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::bound::block_on;
-use crate::common::Server;
+use crate::common::{Server, TIMEOUT};
 use crate::ctl::until;
 use crate::fixtures::Disk;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of the disk. A smaller disk would get a smaller reserve.
 const DISK: &str = "size=512m";
 const RESERVE_BYTES: u64 = 64 << 20;
 const VALUE_BYTES: usize = 500_000;
 
-/// Returns a server whose data is on a small disk, if the current user may mount one.
-fn on_small_disk() -> Option<(Server, Disk)> {
+/// Restarts a server with an empty directory on a small disk, if the current user may mount one.
+fn on_small_disk(mut server: Server) -> Option<(Server, Disk)> {
     let disk = Disk::mount(DISK)?;
-    let mut server = Server::ours();
     server.kill();
     let data_dir = disk.path.join("data");
     server.set_flag("--data-dir", &data_dir.display().to_string());
@@ -94,8 +92,9 @@ async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
         revision,
         physical: true,
     };
-    kv.compact(compaction)
-        .await
+    let compacted = tokio::time::timeout(2 * TIMEOUT, kv.compact(compaction)).await;
+    compacted
+        .expect("store should have enough space to flush")
         .expect("compaction should succeed");
 }
 
@@ -109,7 +108,7 @@ async fn until_there_is_room(kv: &mut KvClient<Channel>) {
 
 #[test]
 fn deletions_and_compactions_work_on_full_disk_across_restarts() {
-    let Some((mut server, disk)) = on_small_disk() else {
+    let Some((mut server, disk)) = on_small_disk(Server::ours()) else {
         return;
     };
     block_on(async {
@@ -157,15 +156,19 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
 
 #[test]
 fn deleting_keys_frees_a_full_disk() {
-    let Some((server, _disk)) = on_small_disk() else {
+    let Some((server, _disk)) = on_small_disk(Server::ours_with_long_timeout(&[])) else {
         return;
     };
     block_on(async {
         let mut kv = server.kv().await;
         let mut number = 0;
-        while put(&mut kv, &format!("key{number}")).await.is_ok() {
-            number += 1;
-        }
+        let rejected = loop {
+            match put(&mut kv, &format!("key{number}")).await {
+                Ok(()) => number += 1,
+                Err(status) => break status,
+            }
+        };
+        assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         let deleted = kv.delete_range(deletion("key", "kez")).await;
         assert_eq!(
             deleted

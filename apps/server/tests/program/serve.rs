@@ -19,7 +19,7 @@ use crate::common::{Server, TestDir, free_port, free_url, http};
 use crate::ctl::until;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(args: &[&str]) -> Output {
     output(Command::new(PROGRAM).args(args).stdin(Stdio::null()))
@@ -72,7 +72,8 @@ impl Server {
 #[test]
 fn port_in_use_and_locked_directory_are_rejected() {
     let server = Server::ours();
-    block_on(server.kv());
+    // The server opens its port before it locks its directory.
+    crate::ctl::soon(&server.client_url, &["get", "key"]);
     let folder = TestDir::new();
     let fresh = folder.0.join("data").display().to_string();
     let args = [
@@ -561,7 +562,7 @@ fn mass_cancellation_does_not_affect_other_requests() {
 fn unread_responses_are_bounded() {
     const MEGABYTES: usize = 10;
     const CALLS: u32 = 60;
-    let server = Server::ours();
+    let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
@@ -614,7 +615,7 @@ fn unread_responses_are_bounded() {
 #[test]
 fn the_client_fails_over_between_endpoints() {
     let server = Server::ours();
-    block_on(server.kv());
+    crate::ctl::soon(&server.client_url, &["get", "key"]);
     let endpoints = format!("127.0.0.1:{},{}", free_port(), server.address());
     let put = run(&["--endpoints", &endpoints, "put", "key", "value"]);
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n");

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::bound::block_on;
-use crate::common::{Server, http};
+use crate::common::{Server, http, when_available};
 use crate::ctl::{self, members, soon};
 use crate::watches::Watches;
 
@@ -20,14 +20,15 @@ const LARGE: usize = 40;
 /// time.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// Performs a serializable read.
+/// Performs a serializable read. It times out until the member has caught up.
 async fn read_local(channel: Channel) -> RangeResponse {
     let request = RangeRequest {
         key: "key".into(),
         serializable: true,
         ..RangeRequest::default()
     };
-    let answer = KvClient::new(channel).range(request).await;
+    let read = || async { KvClient::new(channel.clone()).range(request.clone()).await };
+    let answer = when_available(read).await;
     answer.expect("read should eventually succeed").into_inner()
 }
 
@@ -38,7 +39,7 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
         range_end: vec![0].into(),
         ..WatchCreateRequest::default()
     });
-    let opened = Watches::open_with(channel, all, false).await;
+    let opened = when_available(|| Watches::open_with(channel.clone(), all.clone(), false)).await;
     let mut watches = opened.expect("watch should eventually start");
     let created = watches.next().await;
     (
@@ -112,14 +113,15 @@ fn p75_readded_wiped_member_never_returns_empty_state() {
     // Write large values first, so that the key written after them takes longer to reach the
     // restarted member.
     block_on(async {
-        let mut kv = three[0].kv().await;
+        let kv = three[0].kv().await;
         for number in 0..LARGE {
             let put = PutRequest {
                 key: format!("large{number}").into(),
                 value: vec![b'x'; 1_000_000].into(),
                 ..PutRequest::default()
             };
-            kv.put(put).await.expect("put should succeed");
+            let stored = when_available(|| async { kv.clone().put(put.clone()).await });
+            stored.await.expect("put should succeed");
         }
     });
     let written = write(&others, "x");

@@ -80,12 +80,12 @@ fn invalid_client_certificates_are_rejected_with_a_reason() {
         ),
     ];
     for (certificate, client_error, server_log) in cases {
-        let rejected = put(&server, &authority, certificate.as_ref());
-        let rejected = rejected.expect_err("certificate should be rejected");
-        assert!(
-            rejected.contains(client_error),
-            "{certificate:?}: {rejected}"
-        );
+        // The client reports the reason only if the rejection arrives within half a second.
+        until(client_error, || {
+            let rejected = put(&server, &authority, certificate.as_ref());
+            let rejected = rejected.expect_err("certificate should be rejected");
+            rejected.contains(client_error)
+        });
         // The server logs the reason after it has rejected the client.
         until(server_log, || server.logged().contains(server_log));
     }

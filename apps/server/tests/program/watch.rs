@@ -23,7 +23,7 @@ use littleraft_launcher::client::Outcome;
 use crate::bound::block_on;
 use crate::common::skipped::skipped;
 use crate::common::{Server, http};
-use crate::ctl::until;
+use crate::ctl::{soon, until};
 use crate::watches::{Watches, channel_of_requests, revision, watch};
 
 /// A client action and the number of responses that it causes on the stream.
@@ -442,7 +442,7 @@ fn large_revision_is_fragmented_if_allowed() {
 #[test]
 fn require_leader_watch_opens_during_an_election() {
     let mut servers = Server::three_with(&["--election-timeout=3000"]);
-    block_on(put(&servers[0], "key", ""));
+    soon(&servers[0].client_url, &["put", "key", "x"]);
     servers[1..].iter_mut().for_each(Server::kill);
     until("the member to lose its leader", || {
         http(servers[0].address(), "/metrics").contains("\netcd_server_has_leader 0\n")
@@ -458,8 +458,8 @@ fn require_leader_watch_opens_during_an_election() {
 #[test]
 fn require_leader_watch_ends_without_leader() {
     let mut servers = Server::three();
+    soon(&servers[0].client_url, &["put", "key", "x"]);
     block_on(async {
-        put(&servers[0], "key", "").await;
         let first = || RequestUnion::CreateRequest(watch("key", "", 0));
         let channel = servers[0].channel().await;
         let needy = Watches::open_with(channel.clone(), first(), true).await;
@@ -486,6 +486,7 @@ fn require_leader_watch_ends_without_leader() {
             if let Outcome::Acknowledged { revision } = outcome {
                 break revision;
             }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         };
         // An earlier attempt may also have been applied.
         let is_written = |event: &Event| {
