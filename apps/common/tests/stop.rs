@@ -2,12 +2,13 @@
 
 #[path = "common/address.rs"]
 mod address;
+#[path = "common/wait.rs"]
+mod wait;
 
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc;
-use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, fs, io};
 
 use apps_common::{ReplicaOptions, Restorable};
 use clap::Parser;
@@ -41,7 +42,13 @@ impl Restorable for Nothing {
     }
 }
 
+/// Returns the number of threads in this process, or 0 if the system has no procfs.
+fn threads() -> usize {
+    fs::read_dir("/proc/self/task").map_or(0, Iterator::count)
+}
+
 fn stop_a_replica_and_fail(directory: &str) {
+    let before = threads();
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
     let started = options
@@ -49,8 +56,12 @@ fn stop_a_replica_and_fail(directory: &str) {
         .start("test", |builder| builder.start(|| Nothing));
     let (replica, ..) = started.expect("replica should start");
     let _ = replica.stop().wait();
-    // Wait briefly, so that the test detects a background thread that wrongly exits the process.
-    thread::sleep(Duration::from_millis(300));
+    drop(replica);
+    // Any background thread could still exit the process.
+    wait::eventually(|| match threads().saturating_sub(before) {
+        0 => Ok(()),
+        count => Err(format!("{count} threads are still running")),
+    });
     panic!("the failure after the stop");
 }
 
@@ -64,7 +75,7 @@ fn stopped_replica_does_not_exit_the_test_process() {
     let mut inner = Command::new(env::current_exe().expect("test binary should have a path"));
     let ended = inner
         .env(INNER, directory.path())
-        .arg("--nocapture")
+        .args(["--nocapture", "stopped_replica_does_not_exit"])
         .output();
     let ended = ended.expect("process should start");
     let printed = String::from_utf8_lossy(&ended.stderr);

@@ -1,14 +1,15 @@
 //! A test cluster with an archive.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant, SystemTime};
-use std::{fs, thread};
+use std::time::SystemTime;
 
 use tempfile::TempDir;
 
 use super::program::{Program, free_address};
+pub use super::wait::eventually;
 
 const ADMIN_TOKEN_FILE: &str = "admin-token";
 
@@ -177,7 +178,19 @@ impl Archived {
 
     /// Runs a subcommand in the test's directory. Returns stdout on success, and stderr on failure.
     pub fn run(&self, words: &[&str]) -> Result<String, String> {
-        outcome(&mut self.command(words))
+        // An administrative command has no effect if its initial status request times out.
+        let is_unsent = |error: &str| {
+            error.contains("cannot reach a replica") && error.contains("deadline has elapsed")
+        };
+        eventually(|| match outcome(&mut self.command(words)) {
+            Err(error) if is_unsent(&error) => Err(error),
+            result => Ok(result),
+        })
+    }
+
+    /// Sets a long election timeout, so that a busy host does not cause elections.
+    pub fn disable_elections(&self) {
+        eventually(|| self.run(&["timing", "set", "--election", "10s"]));
     }
 
     fn command(&self, words: &[&str]) -> Command {
@@ -222,16 +235,4 @@ fn outcome(command: &mut Command) -> Result<String, String> {
 /// Returns the current time in the format of `--at`.
 pub fn now() -> String {
     humantime::format_rfc3339_nanos(SystemTime::now()).to_string()
-}
-
-/// Retries `attempt` until it succeeds, for at most a minute.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let started_at = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(error) => assert!(started_at.elapsed() < Duration::from_secs(60), "{error}"),
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
 }

@@ -78,11 +78,11 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
     }
 
     let first = cluster.serve_one(1, &[]);
-    let (status, reason) = first.call(health, "");
-    assert!(
-        status == 503 && reason.contains("waiting for peers"),
-        "{status} {reason}"
-    );
+    eventually(|| {
+        let (status, reason) = first.call(health, "");
+        assert_eq!(status, 503, "{reason}");
+        ensure(reason.contains("waiting for peers"), reason)
+    });
     eventually(|| ensure(first.log().contains("waiting for peers"), first.log()));
     let is_repairing = |value| {
         let (_, metrics) = first.call("GET /metrics", "");

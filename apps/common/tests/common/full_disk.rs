@@ -14,13 +14,13 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::{NamedTempFile, TempDir};
 
 use super::program::{Program, free_address};
+pub use super::wait::eventually;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const SMALL_BYTES: usize = 100;
 const LARGE_BYTES: usize = 60_000;
 
@@ -210,7 +210,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs an administrative subcommand, and panics if it fails.
+    /// Repeats an idempotent administrative subcommand until it succeeds.
     pub fn administer(&self, words: &[&str]) {
         let mut command = Command::new(self.app.binary);
         command
@@ -219,8 +219,10 @@ impl Cluster {
         command
             .arg("--admin-token-file")
             .arg(self.token_file.path());
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        eventually(|| {
+            let output = command.output().unwrap();
+            ensure(output.status.success(), &format!("{output:?}"))
+        });
     }
 
     /// Terminates a process without a graceful shutdown, and restarts it.
@@ -301,17 +303,4 @@ impl Drop for SetOnDrop<'_> {
 
 pub fn ensure(condition: bool, error: &str) -> Response<()> {
     condition.then_some(()).ok_or_else(|| error.to_owned())
-}
-
-/// Retries `attempt` until it succeeds.
-#[track_caller]
-pub fn eventually<T>(mut attempt: impl FnMut() -> Response<T>) -> T {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(error) => assert!(start.elapsed() < TIMEOUT, "{error}"),
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
 }

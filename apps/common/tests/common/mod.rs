@@ -10,3 +10,4 @@ pub mod data_dir;
 pub mod full_disk;
 pub mod program;
 pub mod tls;
+mod wait;

@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 pub use super::address::free_address;
+use super::wait::eventually;
 
 pub struct Program {
     process: Child,
@@ -48,13 +47,11 @@ impl Program {
             address,
             directory,
         };
-        while TcpStream::connect(address).is_err() {
-            assert!(
-                matches!(program.process.try_wait(), Ok(None)),
-                "process exited during startup"
-            );
-            thread::sleep(Duration::from_millis(10));
-        }
+        eventually(|| {
+            let is_running = matches!(program.process.try_wait(), Ok(None));
+            assert!(is_running, "process exited during startup");
+            TcpStream::connect(address).map_err(|error| error.to_string())
+        });
         program
     }
 
@@ -115,16 +112,19 @@ impl Program {
 
     /// Like [`terminate_during`](Self::terminate_during), with the name of another signal.
     pub fn stop_with(&mut self, signal: &str, draining: impl FnOnce()) {
-        // `wait` would close the child's stdin, which would make the child exit.
-        let _input = self.process.stdin.take();
         let kill = format!("kill -{signal} {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
         assert!(sent.is_ok_and(|status| status.success()));
-        while TcpStream::connect(self.address).is_ok() {
-            thread::sleep(Duration::from_millis(10));
-        }
+        eventually(|| match TcpStream::connect(self.address) {
+            Ok(_) => Err("the client port is still open".to_owned()),
+            Err(_) => Ok(()),
+        });
         draining();
-        assert!(self.process.wait().is_ok_and(|status| status.success()));
+        let status = eventually(|| {
+            let status = self.process.try_wait().expect("process should exist");
+            status.ok_or_else(|| "the process is still running".to_owned())
+        });
+        assert!(status.success(), "{status}");
     }
 }
 

@@ -48,15 +48,17 @@ fn members_are_added_replaced_and_removed() {
     await_voters(&cluster, "12");
 
     let address = free_address();
-    admin(&cluster, &format!("member replace 2 3={address}")).unwrap();
+    // A membership change is rejected while a voter is unresponsive.
+    eventually(|| admin(&cluster, &format!("member replace 2 3={address}")));
     let third = cluster.join(3, address, &PEER);
     await_voters(&cluster, "13");
     eventually(|| containing(second.log(), "replica 2 has stopped"));
     eventually(|| containing(third.exchange("peek 1\r\nquit\r\n"), "FOUND 1"));
 
-    admin(&cluster, &format!("member add 4={}", free_address())).unwrap();
+    let add = format!("member add 4={}", free_address());
+    eventually(|| admin(&cluster, &add));
     containing(admin(&cluster, "status").unwrap_err(), "of 3 replicas").unwrap();
-    admin(&cluster, "member remove 4").unwrap();
+    eventually(|| admin(&cluster, "member remove 4"));
     await_voters(&cluster, "13");
 }
 
@@ -153,7 +155,7 @@ fn replica_is_removed_through_its_own_endpoint() {
     let cluster = cluster(3);
     let replicas = cluster.serve(&PEER);
     eventually(|| admin(&cluster, "status"));
-    let output = admin(&cluster, "member remove 1").unwrap();
+    let output = eventually(|| admin(&cluster, "member remove 1"));
     assert_eq!(output, "removed replica 1\n");
     eventually(|| containing(replicas[0].log(), "replica 1 has stopped"));
 }

@@ -56,6 +56,14 @@ fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
 fn queued_calls_share_an_entry() {
     let database = Database::new();
     database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
+    // The writer adds requests to a transaction only for a short time, which a single preemption
+    // can exceed.
+    assert!((0..100).any(|_| entries_for_three_writes(&database) < 3));
+}
+
+/// Queues three requests that write rows and one that has no effect, and checks their results.
+fn entries_for_three_writes(database: &Database) -> u64 {
+    database.call(&["DELETE FROM t"]);
     let (results, entries) = database.together(&[
         &["INSERT INTO t VALUES (1)"],
         &[
@@ -70,9 +78,7 @@ fn queued_calls_share_an_entry() {
     let constraint = Some("SQLITE_CONSTRAINT");
     assert_eq!(codes(&results), [None, None, constraint, constraint]);
     assert_eq!(database.rows(), [1, 2, 3, 6]);
-    // On a busy host, the writer may end a shared transaction before all requests have been added
-    // to it.
-    assert!(entries < 3, "{entries}");
+    entries
 }
 
 #[test]

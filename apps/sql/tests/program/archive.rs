@@ -62,6 +62,8 @@ fn cluster_is_restored_to_before_a_mistake() {
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
     let later = cluster.moment();
+    // A restore request is not retried after an election.
+    cluster.disable_elections();
     // The cluster can restore points in time from both its parent timeline and its own timeline.
     // Each replica forwards the requests to the leader.
     for (index, replica) in sql.iter().enumerate() {
