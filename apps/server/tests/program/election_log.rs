@@ -44,8 +44,8 @@ fn logs_explain_election_caused_by_slow_sync() {
     }
 }
 
-/// Returns whether the former leader `slow` has blamed its disk, and its successor has logged why it
-/// started an election.
+/// Returns whether the former leader `slow` has blamed its disk, and its successor has logged why
+/// it started an election.
 fn is_explained(servers: &[Server], slow: usize) -> bool {
     // After a read, a server has caught up with the new leader.
     for server in servers {
