@@ -5,6 +5,8 @@
 //! that connects them. [`serve`] starts all three. Modules are layered as described in
 //! `ARCHITECTURE.md`.
 
+#![forbid(unsafe_code)]
+
 pub mod api;
 pub mod backup;
 mod barrier;

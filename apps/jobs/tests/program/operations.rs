@@ -2,7 +2,7 @@
 //! share.
 
 use std::fs;
-use std::io::{Read, Write, read_to_string};
+use std::io::{BufRead, BufReader, Read, Write, read_to_string};
 use std::net::TcpStream;
 
 use apps_common::Connector;
@@ -139,6 +139,41 @@ fn administration_requires_the_token() {
     send("/members", &bearer("admin-secret"), add, " 200 ");
     send("/timing", &bearer("admin-secret"), timing, " 200 ");
     assert!(state().iter().zip(&before).all(|(new, old)| new != old));
+}
+
+#[test]
+fn dashboard_requires_the_token_and_shows_all_members() {
+    let cluster = cluster(2);
+    let mut replicas = cluster.serve(&[]);
+    eventually(|| cluster.run(&["status"]));
+    // `anyone:admin-secret` and `anyone:wrong`.
+    let [valid, invalid] = ["YW55b25lOmFkbWluLXNlY3JldA==", "YW55b25lOndyb25n"];
+    let request = |path: &str, credentials: &str| {
+        format!("GET {path} HTTP/1.0\r\nAuthorization: Basic {credentials}\r\n\r\n")
+    };
+    for (path, credentials, expected) in [
+        ("/dashboard/index.html", valid, " 200 "),
+        ("/dashboard/index.html", invalid, "www-authenticate: Basic"),
+        ("/dashboard/reports", invalid, " 401 "),
+        ("/status", valid, " 401 "),
+    ] {
+        let request = request(path, credentials);
+        exchange(&Connector::default(), cluster.endpoint, &request, expected).unwrap();
+    }
+
+    let mut stream = TcpStream::connect(cluster.endpoint).unwrap();
+    let request = request("/dashboard/frames", valid);
+    stream.write_all(request.as_bytes()).unwrap();
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let mut frames = lines.filter(|line| line.starts_with("data: "));
+    let both_report = |frame: String| {
+        frame.matches(r#""condition":"runs""#).count() == 2 && !frame.contains("is_inferred")
+    };
+    assert!(frames.by_ref().take(1000).any(both_report));
+
+    // An open dashboard does not delay a shutdown.
+    replicas[0].terminate();
+    assert!(!replicas[0].log().contains("aborting the requests"));
 }
 
 #[test]

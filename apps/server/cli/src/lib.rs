@@ -3,6 +3,8 @@
 //! [`client`] implements etcdctl's commands. The remaining modules are shared by all commands:
 //! [`times`] parses durations, and [`progress`] displays progress bars.
 
+#![forbid(unsafe_code)]
+
 pub mod client;
 pub mod progress;
 pub mod times;

@@ -16,6 +16,7 @@ pub fn watch_parent() {
     std::thread::spawn(|| {
         // A read error is treated like the end of the input.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        #[allow(clippy::exit, reason = "only the binary watches its parent")]
         std::process::exit(0);
     });
 }

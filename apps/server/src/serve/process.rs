@@ -95,6 +95,7 @@ fn stop_signal() -> Result<watch::Receiver<bool>, ServeError> {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
+        #[allow(clippy::exit, reason = "only the binary handles signals")]
         std::process::exit(1);
     });
     Ok(receiver)

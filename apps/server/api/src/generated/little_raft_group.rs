@@ -31,13 +31,9 @@ pub struct AddWitnessRequest {
 pub struct WatchViewsRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct View {
-    /// Moments, each a `Frame` of library/dashboard with one replica, as JSON. The first answer has all that the member remembers.
-    #[prost(string, repeated, tag = "1")]
-    pub frames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Names the start of the member's process. The views of a start have rising times, so that whoever connects again can tell what it
-    /// has seen.
-    #[prost(fixed64, tag = "2")]
-    pub start: u64,
+    /// The next part of the member's reports, in the format of `littleraft-dashboard`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
 }
 /// Generated client implementations.
 pub mod timing_client {
@@ -712,7 +708,7 @@ pub mod views_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// A member tells all that it knows of itself, for the page that shows the group.
+    /// Streams a member's state to the dashboard of another member.
     #[derive(Debug, Clone)]
     pub struct ViewsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -793,7 +789,6 @@ pub mod views_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Begins with what has happened lately. Then a view follows whenever something happens, and ten times a second.
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchViewsRequest>,
@@ -839,13 +834,12 @@ pub mod views_server {
             >
             + std::marker::Send
             + 'static;
-        /// Begins with what has happened lately. Then a view follows whenever something happens, and ten times a second.
         async fn watch(
             &self,
             request: tonic::Request<super::WatchViewsRequest>,
         ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
     }
-    /// A member tells all that it knows of itself, for the page that shows the group.
+    /// Streams a member's state to the dashboard of another member.
     #[derive(Debug)]
     pub struct ViewsServer<T> {
         inner: Arc<T>,
