@@ -52,6 +52,7 @@ pub struct Target {
 pub async fn flood(way: String, target: Target) {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
+        #[allow(clippy::exit, reason = "this binary has no test harness")]
         std::process::exit(1);
     }));
     let mut files = getrlimit(Resource::Nofile);
