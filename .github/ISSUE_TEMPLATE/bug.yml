@@ -1,5 +1,5 @@
 name: Bug report
-description: The library or the server does not behave as documented.
+description: The library or a program does not behave as documented.
 labels: [bug]
 body:
   - type: markdown
@@ -31,7 +31,7 @@ body:
     id: part
     attributes:
       label: Component
-      options: [The server, The library, An application in apps/]
+      options: [The library, The server, Another program in apps/]
     validations:
       required: true
   - type: textarea

@@ -38,6 +38,7 @@ fn doc_comments() -> String {
         "library/littleraft/src",
         "library/engine/src",
         "library/tools/src",
+        "library/dashboard/src",
     ];
     let code = sources(&crates, "rs");
     let lines = code.lines().map(str::trim);

@@ -46,6 +46,10 @@ pub fn pages() -> Vec<String> {
         "CHANGELOG.md",
         "CONTRIBUTING.md",
         "SECURITY.md",
+        "apps/README.md",
+        "apps/server/benches/README.md",
+        "apps/system/README.md",
+        "benches/README.md",
         "library/README.md",
         "llms.txt",
         "testing/README.md",
@@ -54,7 +58,7 @@ pub fn pages() -> Vec<String> {
     ]
     .map(str::to_owned)
     .to_vec();
-    for page in files("docs", "md") {
+    for page in [files("docs", "md"), files("apps/docs", "md")].concat() {
         let path = page
             .strip_prefix(root())
             .expect("path should be under the root");
