@@ -45,7 +45,7 @@ start_cluster() {
 # Builds an optimized binary, unless LITTLE_RAFT is set.
 use_release_binary() {
   [ -n "${LITTLE_RAFT:-}" ] || env -C apps cargo build -q --release --bin little-raft
-  LITTLE_RAFT=${LITTLE_RAFT:-target/release/little-raft}
+  LITTLE_RAFT=${LITTLE_RAFT:-apps/target/release/little-raft}
 }
 
 # Sets $leader to the leader's name. Fails if there is no leader.

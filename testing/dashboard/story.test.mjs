@@ -72,7 +72,7 @@ test('a new user writes a key, kills the leader and sees the failover explained'
     await heading('1 of 3 is down: writes continue');
     const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
     await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-    await why.getByText(`started an election: leader replica ${leader} has closed its connections`).first().waitFor();
+    await why.getByText(`started an election: leader ${leader} has closed its connections`).first().waitFor();
     await paint(page);
     await button('Get').click();
     await answers.getByText('greeting = hello').waitFor();

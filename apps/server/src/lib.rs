@@ -3,7 +3,7 @@
 //!
 //! [`store`] is the replicated state machine, [`api`] serves clients, and [`node`] is the replica
 //! that connects them. [`serve`] starts all three. Modules are layered as described in
-//! `ARCHITECTURE.md`.
+//! `apps/docs/server-design.md`.
 
 #![forbid(unsafe_code)]
 

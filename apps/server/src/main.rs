@@ -18,7 +18,7 @@ use mimalloc::MiMalloc;
 use manual::{CompletionArgs, ManualArgs};
 
 /// mimalloc returns memory to the OS after a peak and uses less CPU time than the system allocator
-/// (see `benches/README.md`).
+/// (see `apps/docs/dependencies.md`).
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

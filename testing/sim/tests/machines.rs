@@ -265,16 +265,20 @@ fn missing_sync_in_durable_state_machine_is_detected() {
 
 /// A queue, which receives the jobs of a command in the order of a `HashSet` if it has the bug.
 #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
-struct Queue<const HAS_BUG: bool>(Vec<u64>, HashSet<u64>);
+struct Queue {
+    jobs: Vec<u64>,
+    seen: HashSet<u64>,
+    has_bug: bool,
+}
 
-impl<const HAS_BUG: bool> littleraft::StateMachine for Queue<HAS_BUG> {
+impl littleraft::StateMachine for Queue {
     type Command = Vec<u64>;
     type Response = ();
 
     fn apply(&mut self, jobs: Vec<u64>, _: &Context) {
-        self.1.extend(&jobs);
-        self.0 = if HAS_BUG {
-            self.1.iter().copied().collect()
+        self.seen.extend(&jobs);
+        self.jobs = if self.has_bug {
+            self.seen.iter().copied().collect()
         } else {
             jobs
         };
@@ -284,8 +288,14 @@ impl<const HAS_BUG: bool> littleraft::StateMachine for Queue<HAS_BUG> {
 #[test]
 fn typed_states_are_compared_without_a_digest() {
     let jobs = |chance: &mut Chance<'_>| vec![chance.below(50), chance.below(50)];
-    simulate(Queue::<false>::default, jobs, 1..=3).expect("the order of a set should not matter");
-    let failed =
-        simulate(Queue::<true>::default, jobs, 1..=3).expect_err("the queues should differ");
+    let run = |has_bug| {
+        let queue = || Queue {
+            has_bug,
+            ..Queue::default()
+        };
+        simulate(queue, jobs, 1..=3)
+    };
+    run(false).expect("the order of a set should not matter");
+    let failed = run(true).expect_err("the queues should differ");
     assert!(failed.what.contains("their states differ"), "{failed}");
 }

@@ -1,7 +1,7 @@
 //! Runs five real servers under load while injecting faults.
 //!
 //! The client history must be linearizable, no acknowledged write may be lost, and the guarantees
-//! of watches, locks and leases must hold. See `testing/README.md`.
+//! of watches, locks and leases must hold. See `apps/system/README.md`.
 
 mod clients;
 mod cluster;
