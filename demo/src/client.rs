@@ -50,7 +50,7 @@ impl Client {
     }
 
     pub async fn remove(&self, id: u64, member: u64) -> io::Result<()> {
-        self.post(id, &format!("remove/{member}"), ()).await
+        self.post(id, "remove", member).await
     }
 
     pub async fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {

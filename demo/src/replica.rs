@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -69,10 +69,10 @@ pub async fn run(settings: &str) -> Result<(), DemoError> {
         .route("/get", post(lookup))
         .route("/store", get(store))
         .route("/status", get(status))
-        .route("/remove/{id}", post(remove))
+        .route("/remove", post(remove))
         .with_state(replica.clone())
         .route("/partition", post(set_partition).with_state(partition))
-        .nest("/dashboard", dashboard);
+        .nest_service("/dashboard", dashboard);
     let listener = TcpListener::bind(ports.http(id)).await;
     let listener = listener.map_err(DemoError::system("bind the replica's HTTP port"))?;
     tokio::select! {
@@ -113,7 +113,14 @@ async fn status(State(replica): Handle) -> Json<Summary> {
     })
 }
 
-async fn remove(State(replica): Handle, Path(id): Path<u64>) -> HttpResult<()> {
+/// Removes a member, unless an earlier request has already done so.
+async fn remove(State(replica): Handle, Json(id): Json<u64>) -> HttpResult<()> {
+    // The read ensures that the membership is current.
+    let Json(()) = respond(replica.read(|_| ()).await)?;
+    let members = replica.status().members;
+    if members.iter().all(|member| member.id.0 != id) {
+        return Ok(Json(()));
+    }
     let changed = replica.change_members(MemberChange::new().remove(id));
     respond(changed.await.map(drop))
 }

@@ -46,6 +46,8 @@ async function addressIn(output) {
 /** Saves the README's screenshot if `PICTURE` is set. */
 async function paint(page) {
   if (!process.env.PICTURE) return;
+  await page.locator('.link.broken').waitFor({ state: 'attached' });
+  await page.getByText('round trip').waitFor();
   await page.evaluate(() => { document.activeElement.blur(); scrollTo(0, 0); });
   await page.screenshot({ path: process.env.PICTURE });
 }

@@ -20,7 +20,7 @@
 //!
 //! The dashboard is read-only. It never shows commands, the state or the text of an error, which
 //! could contain your data. It has no authentication, so serve it on a private address. It rejects
-//! [unknown host names](Dashboard::allow_hosts) and other origins, and serves at most 64 browsers.
+//! [unknown host names](Dashboard::allow_hosts), and serves at most 64 browsers.
 //!
 //! # Reading the source
 //!

@@ -182,12 +182,14 @@ fn nested_router_shows_a_failure_without_its_data() {
         .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
         .unwrap();
     let address = listener.local_addr().unwrap();
-    let routes = Router::new().nest("/raft", dashboard);
+    let routes = Router::new().nest_service("/raft", dashboard);
     std::thread::spawn(move || runtime.block_on(async { axum::serve(listener, routes).await }));
 
     let (status, mut lines) = get(address, "/raft", "localhost");
     assert!(status == 307 && lines.any(|line| line == "location: ./raft/index.html"));
-    assert_eq!(get(address, "/raft/index.html", "localhost").0, 200);
+    for path in ["/raft/", "/raft/index.html", "/raft/main.js"] {
+        assert_eq!(get(address, path, "localhost").0, 200, "{path}");
+    }
 
     let mut frames = frames(address, "/raft/frames");
     assert!(frames.any(|frame| frame.replicas.iter().any(|one| one.state == State::Leader)));

@@ -37,7 +37,7 @@ pub(super) fn routes<M: RawStateMachine>(
         .allow_hosts(["*"])
         .custom_peers(Members { replica, http });
     let routes = dashboard.router(Some(recorder));
-    Router::new().nest(PATH, routes.layer(map_response(end_at_shutdown)))
+    Router::new().nest_service(PATH, routes.layer(map_response(end_at_shutdown)))
 }
 
 /// Ends a stream when the process begins to shut down, which waits for all open responses.

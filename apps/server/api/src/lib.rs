@@ -1,6 +1,6 @@
 //! Messages and services of the etcd API and of Little Raft's extensions.
 //!
-//! The code is generated from the files in `proto` by `apps/server/tests/program/generated.rs`.
+//! The code is generated from the files in `proto` by `cargo codegen`.
 #![allow(missing_docs, clippy::all, rust_2018_idioms)] // generated; documented in the .proto files
 
 use std::sync::LazyLock;

@@ -28,7 +28,7 @@ impl Settings {
     /// order, but their effects differ from run to run.
     pub fn command(&self) -> String {
         format!(
-            "{SEED}={} {SECONDS}={} cargo test --workspace --test chaos -- --nocapture",
+            "{SEED}={} {SECONDS}={} apps/run-tests --test chaos -- --nocapture",
             self.seed,
             self.time.as_secs()
         )

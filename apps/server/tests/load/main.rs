@@ -1,5 +1,5 @@
 //! Tests of servers under load while members, disks and hosts fail. Only a few of them run
-//! concurrently. Run them with `cargo test --workspace --test load`.
+//! concurrently. Run them with `apps/run-tests --test load`.
 
 // Some imports and helpers are used only by tests that need Linux.
 #![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]

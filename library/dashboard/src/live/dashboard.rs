@@ -108,12 +108,10 @@ impl Dashboard {
     /// # let builder = Replica::builder(1);
     /// let (builder, dashboard) = littleraft_dashboard::Dashboard::new().attach(builder);
     /// let replica = builder.start(Counter::default)?;
-    /// let routes = axum::Router::new().nest("/dashboard", dashboard);
+    /// let routes = axum::Router::new().nest_service("/dashboard", dashboard);
     /// # Ok(())
     /// # }
     /// ```
-    ///
-    /// If your router has a state, use `nest_service` instead of `nest`.
     ///
     /// # Panics
     /// Panics if a thread cannot be created.

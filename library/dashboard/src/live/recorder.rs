@@ -53,6 +53,8 @@ struct Shared {
 struct Queued {
     events: Vec<PageEvent>,
     syncs: Vec<Duration>,
+    /// Set by the replica's last event, which follows the change of its status.
+    has_stopped: bool,
 }
 
 impl Default for Recorder {
@@ -127,10 +129,12 @@ impl Shared {
         if let Event::Synced(latency) = event {
             push_bounded(&mut lock(&self.queued).syncs, *latency, SYNCS_MAX);
         }
-        let Some(event) = page_event(now, event) else {
+        let Some(shown) = page_event(now, event) else {
             return false;
         };
-        push_bounded(&mut lock(&self.queued).events, event, EVENTS_MAX);
+        let mut queued = lock(&self.queued);
+        push_bounded(&mut queued.events, shown, EVENTS_MAX);
+        queued.has_stopped |= matches!(event, Event::Stopped(_));
         true
     }
 
@@ -138,8 +142,12 @@ impl Shared {
     fn sample_until_stopped(&self, status: impl Fn() -> Option<Status>, wakeups: &Receiver<()>) {
         let (run, mut throughput) = (now_micros(), Throughput::default());
         while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+            let Queued {
+                events,
+                syncs,
+                has_stopped,
+            } = take(&mut *lock(&self.queued));
             let Some(status) = status() else { continue };
-            let Queued { events, syncs } = take(&mut *lock(&self.queued));
             let figures = throughput.update(status.committed, syncs);
             let has_events = !events.is_empty();
             if has_events || self.reports.has_subscribers() {
@@ -149,7 +157,7 @@ impl Shared {
                     lock(&self.archive_behind_since).map(timestamp);
                 self.reports.publish(report, has_events);
             }
-            if status.stopped.is_some() {
+            if has_stopped {
                 return;
             }
         }

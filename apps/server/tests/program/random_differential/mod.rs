@@ -149,7 +149,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let scenario: Vec<String> = scenario.iter().map(|step| format!("{step:?}")).collect();
     format!(
         "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
-         {SEED}={seed} {COUNT}=1 cargo test -p littleraft-server --test program random_differential",
+         {SEED}={seed} {COUNT}=1 apps/run-tests --test program random_differential",
         scenario.join("\n"),
         only(&theirs, &mine),
         only(&mine, &theirs)

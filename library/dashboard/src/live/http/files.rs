@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::Router;
+use axum::http::header;
+use axum::routing::get;
 use serde::Serialize;
 
 use crate::frame::{Recording, Text};
@@ -13,6 +14,8 @@ macro_rules! embed {
         &[$(($name, include_str!(concat!("../../../web/", $name)))),*]
     };
 }
+
+pub const INDEX: &str = include_str!("../../../web/index.html");
 
 /// The name and the contents of each file in `web`.
 const FILES: &[(&str, &str)] = embed![
@@ -74,19 +77,24 @@ pub fn recordings() -> &'static [RecordingEntry] {
     &RECORDINGS
 }
 
-pub fn response(name: &str) -> Response {
-    let Some((_, contents)) = FILES.iter().find(|(file, _)| *file == name) else {
-        return (StatusCode::NOT_FOUND, "not found\n").into_response();
-    };
-    let kind = match name.rsplit_once('.').map(|(_, extension)| extension) {
+pub fn routes() -> Router {
+    FILES
+        .iter()
+        .fold(Router::new(), |routes, &(name, contents)| {
+            let response = ([(header::CONTENT_TYPE, content_type(name))], contents);
+            routes.route(&format!("/{name}"), get(response))
+        })
+}
+
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit_once('.').map(|(_, extension)| extension) {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
         Some("js") => "text/javascript; charset=utf-8",
         Some("json") => "application/json",
         Some("svg") => "image/svg+xml",
         _ => "text/plain; charset=utf-8",
-    };
-    ([(header::CONTENT_TYPE, kind)], *contents).into_response()
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 
-/// Rejects requests for a host name that is not in `hosts`, and requests from other origins.
+/// Rejects requests for a host name that is not in `hosts`, and actions of other origins.
 pub fn guard(router: Router, hosts: Vec<String>) -> Router {
     // A plain layer would also apply to the fallback of a router into which this one is merged.
     router.route_layer(from_fn_with_state(hosts.into(), check_request))
@@ -49,30 +49,23 @@ fn check(hosts: &[String], request: &Request) -> Result<(), &'static str> {
     if !is_allowed(hosts, host) {
         return Err("this host name is not allowed; add it with `Dashboard::allow_hosts`\n");
     }
-    // Behind a proxy, the origin may be an allowed name other than the host.
-    let origin = text(header::ORIGIN).map(|url| url.split_once("://").map_or("", |(_, rest)| rest));
-    if origin.is_some_and(|origin| origin != host && !is_listed(hosts, origin)) {
+    // A browser hides the response from other origins, so only the demo's actions need this check.
+    let origin = text(header::ORIGIN).filter(|_| !request.method().is_safe());
+    if origin.is_some_and(|origin| origin.strip_prefix("http://") != Some(host)) {
         return Err("requests from other origins are not allowed\n");
     }
     Ok(())
 }
 
-/// A name that resolves without DNS is immune to rebinding.
 fn is_allowed(hosts: &[String], authority: &str) -> bool {
-    let is_fixed = name(authority).is_some_and(|name| {
-        let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        is_address || name == "localhost"
-    });
-    is_fixed || hosts.iter().any(|host| host == "*") || is_listed(hosts, authority)
-}
-
-fn is_listed(hosts: &[String], authority: &str) -> bool {
-    name(authority).is_some_and(|name| hosts.iter().any(|host| host.eq_ignore_ascii_case(&name)))
-}
-
-fn name(authority: &str) -> Option<String> {
-    let authority: Authority = authority.parse().ok()?;
-    Some(authority.host().to_ascii_lowercase())
+    let Ok(authority) = authority.parse::<Authority>() else {
+        return false;
+    };
+    let name = authority.host();
+    // A name that resolves without DNS is immune to rebinding.
+    let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    let mut allowed = hosts.iter().map(String::as_str).chain(["localhost"]);
+    is_address || allowed.any(|host| host == "*" || host.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]
@@ -80,7 +73,7 @@ mod tests {
     use super::*;
 
     fn accepts(hosts: &[&str], host: &str, origin: Option<&str>) -> bool {
-        let mut request = Request::get("/").header(header::HOST, host);
+        let mut request = Request::post("/").header(header::HOST, host);
         if let Some(origin) = origin {
             request = request.header(header::ORIGIN, origin);
         }
@@ -102,8 +95,8 @@ mod tests {
 
     #[test]
     fn other_origins_are_rejected() {
-        let from = |origin| accepts(&["*", "proxy.example"], "localhost:80", Some(origin));
-        assert!(from("http://localhost:80") && from("https://proxy.example"));
+        let from = |origin| accepts(&["*"], "localhost:80", Some(origin));
+        assert!(from("http://localhost:80"));
         assert!(!from("http://evil.example") && !from("http://localhost:81") && !from("null"));
     }
 }

@@ -8,10 +8,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{OriginalUri, Path, State};
+use axum::extract::{OriginalUri, State};
 use axum::http::StatusCode;
 use axum::response::sse::{Event, Sse};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::StreamExt;
@@ -63,21 +63,20 @@ pub fn routes(own: Option<Recorder>, merger: Merger, mode: Mode) -> Router {
         merger,
         mode,
     };
-    let file = |Path(name): Path<String>| async move { files::response(&name) };
     Router::new()
         .route("/", get(index))
         .route("/about", get(about))
         .route("/frames", get(frames))
         .route("/reports", get(reports))
-        .route("/{*name}", get(file))
         .with_state(Arc::new(shared))
+        .merge(files::routes())
 }
 
 /// Serves the front end. Its links are relative, so a router that is nested at a path without a
 /// trailing slash redirects into that directory.
 async fn index(OriginalUri(uri): OriginalUri) -> Response {
     match uri.path().rsplit('/').next() {
-        None | Some("") => files::response("index.html"),
+        None | Some("") => Html(files::INDEX).into_response(),
         Some(directory) => {
             Redirect::temporary(&format!("./{directory}/index.html")).into_response()
         }

@@ -17,6 +17,8 @@ const CONNECTIONS_MAX: usize = 192;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff after a failed `accept`, which usually means that the process has too many files.
 const BACKOFF: Duration = Duration::from_millis(100);
+/// The time for sending the last frames, which show why the replica has stopped.
+const LINGER: Duration = Duration::from_millis(200);
 
 /// Serves `router` until `stopped` resolves.
 pub fn spawn_server(
@@ -34,7 +36,10 @@ pub fn spawn_server(
     };
     std::thread::spawn(move || {
         runtime.spawn(accept(listener, router));
-        runtime.block_on(stopped);
+        runtime.block_on(async {
+            stopped.await;
+            tokio::time::sleep(LINGER).await;
+        });
     });
     Ok(())
 }

@@ -54,11 +54,20 @@ impl ClusterState {
         self.has_own_replica_stopped
     }
 
+    /// Ignores the replicas of other clusters from now on. A wrong URL could otherwise mix two
+    /// clusters, whose IDs may be the same.
+    pub fn set_own_cluster(&mut self, cluster: u64) {
+        if cluster != 0 {
+            self.own_cluster = cluster;
+            let is_own = |latest: &Latest| [0, cluster].contains(&latest.report.cluster);
+            self.latest.retain(|_, latest| is_own(latest));
+        }
+    }
+
     fn record(&mut self, source: &Source, report: Arc<Report>) {
         if *source == Source::Own {
-            self.own_cluster = report.cluster;
+            self.set_own_cluster(report.cluster);
         }
-        // A wrong URL must not mix the replicas of two clusters, whose IDs may be the same.
         let clusters = [self.own_cluster, report.cluster];
         let is_foreign = !clusters.contains(&0) && clusters[0] != clusters[1];
         let is_repeated = self.latest.get(&report.replica.id).is_some_and(|latest| {
@@ -67,6 +76,8 @@ impl ClusterState {
         if is_foreign || is_repeated {
             return;
         }
+        // A source describes one replica at a time, which bounds the size of a frame.
+        self.latest.retain(|_, latest| latest.source != *source);
         self.events.extend(report.events.iter().cloned());
         let latest = Latest {
             source: source.clone(),
@@ -105,31 +116,39 @@ impl ClusterState {
 
     /// Returns the best available description of a replica.
     fn replica(&self, id: &str, has_peers: bool) -> Replica {
-        let latest = self.latest.get(id);
-        if let Some(latest) = latest.filter(|latest| latest.is_current()) {
-            return latest.report.replica.clone();
+        if let Some(latest) = self.latest.get(id) {
+            let mut replica = latest.report.replica.clone();
+            if !latest.is_current() {
+                replica.condition = Condition::Silent;
+            }
+            return replica;
         }
         if let Some(inferred) = self.infer_follower(id).or_else(|| self.infer_leader(id)) {
             return inferred;
         }
-        // A follower has no contact with the other followers, so it cannot report them as silent.
-        let has_leader = self.reporting().any(|other| other.state == State::Leader);
-        let condition = if has_peers || has_leader {
+        // Only a leader is in contact with all members. If there is a leader that does not report,
+        // a missing report says nothing about the replica.
+        let leader_reports = self.reporting().any(|other| other.state == State::Leader);
+        let has_leader = self
+            .reporting()
+            .any(|other| current_leader(other).is_some());
+        let condition = if leader_reports || (has_peers && !has_leader) {
             Condition::Silent
         } else {
             Condition::Unknown
         };
-        let last_known = latest.map(|latest| latest.report.replica.clone());
         Replica {
             condition,
-            is_inferred: last_known.is_none(),
-            ..last_known.unwrap_or_default()
+            is_inferred: true,
+            ..Replica::default()
         }
     }
 
     /// Describes a replica that responds to a leader.
     fn infer_follower(&self, id: &str) -> Option<Replica> {
-        let is_its_leader = |other: &&Replica| other.followers.iter().any(|one| one.id == id);
+        // A new leader also lists the members that have not had time to respond.
+        let responds = |follower: &Follower| follower.id == id && follower.flushed > 0;
+        let is_its_leader = |other: &&Replica| other.followers.iter().any(responds);
         let leader = self.reporting().find(is_its_leader)?;
         Some(Replica {
             term: leader.term,
@@ -141,12 +160,7 @@ impl ClusterState {
 
     /// Describes a replica from which a follower receives heartbeats.
     fn infer_leader(&self, id: &str) -> Option<Replica> {
-        let follows = |other: &&Replica| {
-            let is_in_contact = other
-                .timer
-                .is_some_and(|timer| timer.elapsed < timer.timeout);
-            is_in_contact && other.leader.as_deref() == Some(id)
-        };
+        let follows = |other: &&Replica| current_leader(other) == Some(id);
         let followers = self.reporting().filter(follows).map(|follower| Follower {
             id: follower.id.clone(),
             flushed: follower.log.flushed,
@@ -161,6 +175,15 @@ impl ClusterState {
             ..Replica::default()
         })
     }
+}
+
+/// Returns the leader from which a follower currently receives heartbeats.
+fn current_leader(follower: &Replica) -> Option<&str> {
+    let timer = follower.timer?;
+    follower
+        .leader
+        .as_deref()
+        .filter(|_| timer.elapsed < timer.timeout)
 }
 
 #[cfg(test)]
@@ -230,9 +253,11 @@ mod tests {
     #[test]
     fn replica_of_another_cluster_is_ignored() {
         let mut cluster = ClusterState::default();
-        cluster.update(own(report("1", 1, 1)));
         let mut foreign = report("2", 1, 2);
         foreign.cluster = 8;
+        cluster.update(peer(Some(foreign.clone())));
+        cluster.update(own(report("1", 1, 1)));
+        foreign.micros += 1;
         cluster.update(peer(Some(foreign)));
         assert_eq!(
             conditions(&cluster.frame(0.0, true)),
@@ -244,19 +269,24 @@ mod tests {
     fn leader_without_peers_shows_which_followers_respond() {
         let mut leader = report("1", 1, 1);
         leader.replica.state = State::Leader;
-        leader.replica.followers.push(Follower {
-            id: "3".into(),
-            ..Follower::default()
-        });
+        for (id, flushed) in [("2", 0), ("3", 9)] {
+            leader.replica.followers.push(Follower {
+                id: id.into(),
+                flushed,
+                ..Follower::default()
+            });
+        }
         let mut cluster = ClusterState::default();
         cluster.update(own(leader));
         assert_eq!(conditions(&cluster.frame(0.0, false)), [Runs, Silent, Runs]);
     }
 
     #[test]
-    fn follower_without_peers_knows_only_its_leader() {
+    fn follower_without_reports_knows_only_its_leader() {
         let mut cluster = ClusterState::default();
-        for (elapsed, leader) in [(50, Runs), (500, Unknown)] {
+        for (elapsed, has_peers, leader) in
+            [(50, false, Runs), (60, true, Runs), (500, false, Unknown)]
+        {
             let mut follower = report("1", 1, elapsed);
             follower.replica.leader = Some("2".into());
             follower.replica.timer = Some(Timer {
@@ -264,7 +294,7 @@ mod tests {
                 timeout: 400.0,
             });
             cluster.update(own(follower));
-            let frame = cluster.frame(0.0, false);
+            let frame = cluster.frame(0.0, has_peers);
             assert_eq!(conditions(&frame), [Runs, leader, Unknown]);
             assert_eq!(frame.replicas[1].state == State::Leader, leader == Runs);
         }

@@ -130,6 +130,9 @@ impl MergeTask {
                 None => ended.push((source, None)),
             }
         }
+        if let Some((_, own)) = reports.iter().rfind(|(source, _)| *source == Source::Own) {
+            self.cluster.set_own_cluster(own.cluster);
+        }
         reports.sort_by_key(|(_, report)| report.micros);
         for (source, report) in reports {
             // A peer's clock may be ahead, which must not put later frames out of order.
