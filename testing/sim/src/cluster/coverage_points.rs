@@ -99,22 +99,9 @@ pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: b
     coverage
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::{Histogram, Simulation};
-
-    /// `--coverage` only enforces the listed points.
-    #[test]
-    fn all_coverage_points_are_listed() {
-        let listed = coverage(&BTreeMap::new(), false);
-        let listed: BTreeSet<&str> = listed.counts().map(|(name, _)| name).collect();
-        let command = |chance: &mut crate::Chance<'_>| vec![chance.below(200) as u8];
-        let passed = Simulation::new(Histogram::default, command).run_all(1..=20);
-        for name in passed.expect("simulation should pass").reached.keys() {
-            assert!(listed.contains(name), "{name:?} is not listed in REACHED");
-        }
+impl Coverage {
+    /// Returns the coverage points that the default mode must reach, each with a count of zero.
+    pub fn listed() -> Self {
+        coverage(&BTreeMap::new(), false)
     }
 }
