@@ -108,7 +108,7 @@ impl Dashboard {
     /// # let builder = Replica::builder(1);
     /// let (builder, dashboard) = littleraft_dashboard::Dashboard::new().attach(builder);
     /// let replica = builder.start(Counter::default)?;
-    /// let routes = axum::Router::new().nest_service("/dashboard", dashboard);
+    /// let routes: axum::Router = axum::Router::new().nest_service("/dashboard", dashboard);
     /// # Ok(())
     /// # }
     /// ```
