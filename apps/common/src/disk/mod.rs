@@ -76,7 +76,7 @@ impl DiskSpace {
     }
 
     /// Connects the monitor to the started replica, whose state machine must forward leader queries
-    /// to [`answer`](Self::answer).
+    /// to [`handle_query`](Self::handle_query).
     pub fn attach<M: RawStateMachine>(&self, replica: &Replica<M>) {
         self.0.has_started.store(true, Relaxed);
         tokio::spawn(self.clone().report_pauses(StatusChanges::new(replica)));
