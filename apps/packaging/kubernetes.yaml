@@ -42,7 +42,8 @@ metadata:
 spec:
   serviceName: little-raft-peers
   replicas: 3
-  # Start all pods at once, because no member becomes ready without a quorum.
+  # Start all pods at once, because a new cluster needs all initial members, and no member becomes
+  # ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: little-raft}
@@ -81,8 +82,6 @@ spec:
             - serve
             - --name=$(POD)
             - --data-dir=/data/little-raft
-            # A pod with a new volume must rejoin the cluster instead of bootstrapping another one.
-            - --wait-for-all-initial-members
             - --listen-client-urls=http://0.0.0.0:2379
             - --advertise-client-urls=http://$(POD).$(PEERS):2379
             - --listen-peer-urls=http://0.0.0.0:2380
@@ -93,8 +92,8 @@ spec:
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
-          # /livez also responds during startup, so the probe passes even if the member takes a long
-          # time to load its data.
+          # /livez also responds during startup, so the probe passes while the member loads its data
+          # or waits for its peers.
           livenessProbe:
             httpGet: {path: /livez, port: client}
             timeoutSeconds: 5

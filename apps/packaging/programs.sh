@@ -10,8 +10,6 @@ describe() {
   logs) describe_app logs 3100 "replicated log store for Loki, OpenTelemetry and syslog clients" ;;
   *) echo "unknown program $1; expected little-raft, sql, jobs or logs" >&2 && return 1 ;;
   esac
-  # The member file is on the data volume, so it cannot detect that the volume was lost.
-  image_flags+=(--env LITTLE_RAFT_WAIT_FOR_ALL_INITIAL_MEMBERS=true)
 }
 
 describe_server() {

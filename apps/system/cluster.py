@@ -136,7 +136,7 @@ class Member(Process):
     def corrupt_log(self):
         """Kills the member, and flips a bit in its log."""
         self.kill()
-        segment = min(path for path in self.data.rglob("0*.log") if (path.parent / "manifest").exists())
+        segment = min(self.data.glob("0*.log"))
         with segment.open("r+b") as file:
             # This offset is in one of the first batches, so it cannot be part of a torn write.
             file.seek(150)
@@ -151,6 +151,14 @@ class Member(Process):
 
     def put(self, key, value, timeout=60):
         return self.request("kv/put", {"key": encoded(key), "value": encoded(value)}, timeout)
+
+    def is_healthy(self):
+        """Returns false for a wiped member that does not vote yet, which the member list hides."""
+        try:
+            with urllib.request.urlopen(f"{self.client_url}/health", timeout=5):
+                return True
+        except REQUEST_ERRORS:
+            return False
 
     def is_leader(self):
         try:

@@ -1,14 +1,11 @@
 //! A custom `Cluster` that sends messages as UDP datagrams, and drops every tenth on purpose.
-//!
-//! It omits the optional `Cluster::request`, which joining and repair need.
 mod common;
 
 use std::net::UdpSocket;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use std::{error, io};
+use std::{error, io, thread};
 
 use common::Counter;
 use littleraft::cluster::{Codec, Inbox, Message};
@@ -16,28 +13,26 @@ use littleraft::storage::MemoryStorage;
 use littleraft::{Cluster, Replica};
 
 struct Udp {
-    socket: UdpSocket,
+    socket: Arc<UdpSocket>,
     sent: AtomicU64,
-    closed: Arc<AtomicBool>,
-    receiver: Option<JoinHandle<()>>,
 }
 
 impl Cluster for Udp {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        let (socket, closed) = (self.socket.try_clone()?, self.closed.clone());
-        socket.set_read_timeout(Some(Duration::from_millis(100)))?;
-        self.receiver = Some(thread::spawn(move || {
+        let timeout = Duration::from_millis(100);
+        self.socket.set_read_timeout(Some(timeout))?;
+        let socket = Arc::downgrade(&self.socket);
+        thread::spawn(move || {
             let mut buffer = vec![0; 65_536];
-            while !closed.load(Ordering::Relaxed) {
+            // The thread ends, and releases the port, shortly after the transport is dropped.
+            while let Some(socket) = socket.upgrade() {
                 // Timeouts and malformed datagrams are ignored.
-                let Ok(length) = socket.recv(&mut buffer) else {
-                    continue;
-                };
+                let length = socket.recv(&mut buffer).unwrap_or(0);
                 if let Ok(message) = Message::from_bytes(buffer[..length].to_vec().into()) {
                     inbox.deliver(message);
                 }
             }
-        }));
+        });
         Ok(())
     }
 
@@ -54,15 +49,6 @@ impl Cluster for Udp {
     }
 }
 
-impl Drop for Udp {
-    fn drop(&mut self) {
-        self.closed.store(true, Ordering::Relaxed);
-        if let Some(receiver) = self.receiver.take() {
-            receiver.join().expect("receiver thread should not panic");
-        }
-    }
-}
-
 fn main() -> Result<(), Box<dyn error::Error>> {
     let bind = || UdpSocket::bind("127.0.0.1:0");
     let sockets = [bind()?, bind()?, bind()?];
@@ -73,10 +59,8 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     let mut replicas = Vec::new();
     for (id, socket) in (1..).zip(sockets) {
         let udp = Udp {
-            socket,
+            socket: socket.into(),
             sent: AtomicU64::new(0),
-            closed: Arc::default(),
-            receiver: None,
         };
         let replica = Replica::builder(id)
             .members(members.clone())

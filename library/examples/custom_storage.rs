@@ -49,35 +49,24 @@ impl RedbStorage {
 }
 
 impl Storage for RedbStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
         let transaction = self.0.begin_write().map_err(failed)?;
         transaction.open_table(LOG).map_err(failed)?;
         transaction.open_table(STATE).map_err(failed)?;
         transaction.open_table(SNAPSHOTS).map_err(failed)?;
         transaction.commit().map_err(failed)?;
-        let known: Option<Identity> = self.state("identity")?;
-        let mut identity = known.unwrap_or_else(|| bootstrap.clone());
-        if (identity.cluster, identity.replica) != (bootstrap.cluster, bootstrap.replica) {
-            return Err(StorageError::fatal(
-                "the database belongs to another replica",
-            ));
+        let known = self.state("identity")?;
+        if known.is_none() {
+            self.set_identity(new)?;
         }
-        identity.incarnation += 1;
-        let transaction = self.0.begin_write().map_err(failed)?;
+        let transaction = self.0.begin_read().map_err(failed)?;
+        let table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
         let mut snapshots = Vec::new();
-        {
-            let mut state = transaction.open_table(STATE).map_err(failed)?;
-            state
-                .insert("identity", identity.to_bytes().to_vec())
-                .map_err(failed)?;
-            let table = transaction.open_table(SNAPSHOTS).map_err(failed)?;
-            for snapshot in table.iter().map_err(failed)? {
-                let (base, _) = snapshot.map_err(failed)?.1.value();
-                let base = SnapshotMeta::from_bytes(base.into());
-                snapshots.push(base.map_err(|error| StorageError::fatal(error.to_string()))?);
-            }
+        for snapshot in table.iter().map_err(failed)? {
+            let (base, _) = snapshot.map_err(failed)?.1.value();
+            let base = SnapshotMeta::from_bytes(base.into());
+            snapshots.push(base.map_err(|error| StorageError::fatal(error.to_string()))?);
         }
-        transaction.commit().map_err(failed)?;
         let base = self.base()?;
         let restored = Restored {
             hard_state: self.state::<HardState>("hard state")?.unwrap_or_default(),
@@ -86,13 +75,24 @@ impl Storage for RedbStorage {
             ..Restored::default()
         };
         Ok(Opened {
-            identity,
+            identity: known.unwrap_or(*new),
             restored,
             snapshots,
         })
     }
 
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        let transaction = self.0.begin_write().map_err(failed)?;
+        {
+            let mut state = transaction.open_table(STATE).map_err(failed)?;
+            let identity = identity.to_bytes().to_vec();
+            state.insert("identity", identity).map_err(failed)?;
+        }
+        transaction.commit().map_err(failed)
+    }
+
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        let mut start = self.base()?.position;
         let transaction = self.0.begin_write().map_err(failed)?;
         {
             let mut log = transaction.open_table(LOG).map_err(failed)?;
@@ -105,7 +105,8 @@ impl Storage for RedbStorage {
                     let known = log.get(at.index).map_err(failed)?;
                     let known =
                         known.and_then(|stored| Entry::from_bytes(stored.value().into()).ok());
-                    let stays = known.is_some_and(|entry| entry.position == at);
+                    let stays = at == start || known.is_some_and(|entry| entry.position == at);
+                    start = at;
                     let kept = |index: u64| stays && index > at.index;
                     log.retain(|index, _| kept(index)).map_err(failed)?;
                     state

@@ -112,6 +112,10 @@ impl DurableStateMachine for Counter {
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.stored.clone()
     }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.total == 0)
+    }
 }
 
 fn members() -> [(u64, String); 3] {

@@ -12,7 +12,7 @@ use littleraft_archive::args::WriteArgs;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, check_format, member, record_format};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
@@ -28,7 +28,8 @@ pub struct ReplicaOptions {
     /// ID of this replica
     #[arg(long, default_value_t = 1, help_heading = "Cluster")]
     pub id: u64,
-    /// IDs and peer addresses of all replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000
+    /// IDs and peer addresses of the initial replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000. A
+    /// new cluster starts once all of them are running
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
@@ -40,18 +41,13 @@ pub struct ReplicaOptions {
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     #[arg(help_heading = "Cluster")]
     pub peer_address: Option<String>,
-    /// With an empty data directory, bootstrap only once all of --members are reachable. Use this
-    /// if a replica can lose its entire disk
-    #[arg(long, help_heading = "Cluster")]
-    pub wait_for_all_initial_members: bool,
     /// Data directory of this replica
     #[arg(long, help_heading = "Storage")]
     pub data_dir: PathBuf,
     /// Address to listen on for client connections
     #[arg(long, help_heading = "Client API")]
     pub listen: String,
-    /// Disable self-healing: do not restore corrupt or lost data from the other replicas
-    /// automatically
+    /// Disable self-healing: do not restore corrupt data from the other replicas automatically
     #[arg(long, help_heading = "Storage")]
     pub no_self_healing: bool,
     /// Exit when standard input is closed
@@ -73,11 +69,13 @@ pub struct ReplicaOptions {
 
 impl ReplicaOptions {
     /// Starts a replica of the cluster `name`, and its archiver. The `start` callback receives the
-    /// configured builder. Binaries should call [`exit_with_replica`](crate::exit_with_replica)
-    /// afterwards.
+    /// configured builder.
+    ///
+    /// This method blocks until the replica has entered its cluster, while the library logs what it
+    /// is waiting for. Binaries should therefore create a [`Process`](crate::Process) first.
     ///
     /// # Errors
-    /// Returns an error if the replica cannot start.
+    /// Returns an error if the replica cannot start, or the data directory belongs to another app.
     pub fn start<M: Restorable>(
         &self,
         name: &str,
@@ -95,12 +93,17 @@ impl ReplicaOptions {
             builder = metrics.recorder.attach(builder);
         }
         Staging::new(&self.data_dir).finish()?;
+        check_format(&self.data_dir, name)?;
         if let Some((archive, _)) = &archive {
             let command = self.restore_command();
             builder = archive.attach(builder, move || command.hint());
         }
         let replica = start(builder.observer(move |event| observer.on_event(event)))?;
         replica.started().wait()?;
+        // A full disk must not prevent the start, and the next start tries again.
+        if let Err(error) = record_format(&self.data_dir, name) {
+            crate::log!("cannot record the format of the data directory: {error}");
+        }
         let archiving = ArchiveHandle::start(archive, &replica, |_| 0)?;
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving, metrics))
@@ -131,7 +134,6 @@ impl ReplicaOptions {
         let mut builder = Replica::builder(self.id)
             .data_dir(&self.data_dir)
             .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
-            .bootstrap(|bootstrap| bootstrap.wait_for_all = self.wait_for_all_initial_members)
             .repair(|repair| repair.enabled = !self.no_self_healing);
         if let Some(tls) = self.peer_tls.transport() {
             tls.check()?;

@@ -3,6 +3,7 @@
 #![allow(clippy::exit)]
 
 use std::io::{Read, stdin};
+use std::pin::Pin;
 use std::time::Duration;
 use std::{io, process, thread};
 
@@ -11,47 +12,71 @@ use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::{ArchiveHandle, LogThrottle, NotReady, StatusChanges, shutdown};
 
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
-/// Logs leadership and repair events, and exits the process when the replica stops. On SIGTERM or
-/// SIGINT, the running requests are completed first, and then a leader archives its last writes and
-/// transfers leadership. Tests must not call this function.
-///
-/// # Errors
-/// Returns an error if the signal handlers cannot be installed.
-pub fn exit_with_replica<M: RawStateMachine>(
-    replica: &Replica<M>,
-    archiving: &ArchiveHandle<M>,
-) -> io::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let (stopping, archiver) = (replica.clone(), archiving.clone());
-    tokio::spawn(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-        shutdown::drain().await;
-        let _ = spawn_blocking(move || archiver.stop()).await;
-        // The thread below reports the result.
-        let _ = stopping.stop().await;
-    });
-    let (replica, archiving) = (replica.clone(), archiving.clone());
-    let runtime = Handle::current();
-    thread::spawn(move || {
-        runtime.block_on(log_changes(StatusChanges::new(&replica)));
-        archiving.stop();
-        // This waits until the replica's files are closed.
-        let reason = replica.stop().wait().err().or(replica.status().stopped);
-        let reason = reason.unwrap_or(StopReason::Requested);
-        crate::log!("replica {} has stopped: {reason}", replica.id());
-        process::exit(reason.is_failure().into());
-    });
-    Ok(())
+type Shutdown = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Ends the process on SIGTERM or SIGINT, or when its replica stops.
+pub struct Process(oneshot::Sender<Shutdown>);
+
+impl Process {
+    /// Installs the signal handlers, without which the first process of a container ignores both
+    /// signals. While the replica is starting or waiting for its peers, a signal exits the process
+    /// immediately. This requires a multi-threaded runtime, because the start blocks its caller.
+    ///
+    /// # Errors
+    /// Returns an error if the signal handlers cannot be installed.
+    pub fn exit_on_signal() -> io::Result<Self> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let (sender, mut graceful) = oneshot::channel::<Shutdown>();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            let Ok(shutdown) = graceful.try_recv() else {
+                crate::log!("stopped by a signal during startup");
+                process::exit(0);
+            };
+            shutdown.await;
+        });
+        Ok(Self(sender))
+    }
+
+    /// Logs leadership and repair events, and exits the process when the replica stops. From now
+    /// on, a signal first lets the running requests complete, and then a leader archives its last
+    /// writes and transfers leadership.
+    pub fn exit_with_replica<M: RawStateMachine>(
+        self,
+        replica: &Replica<M>,
+        archiving: &ArchiveHandle<M>,
+    ) {
+        let (stopping, archiver) = (replica.clone(), archiving.clone());
+        // Sending fails only if the process is already exiting.
+        let _ = self.0.send(Box::pin(async move {
+            shutdown::drain().await;
+            let _ = spawn_blocking(move || archiver.stop()).await;
+            // The thread below reports the result.
+            let _ = stopping.stop().await;
+        }));
+        let (replica, archiving) = (replica.clone(), archiving.clone());
+        let runtime = Handle::current();
+        thread::spawn(move || {
+            runtime.block_on(log_changes(StatusChanges::new(&replica)));
+            archiving.stop();
+            // This waits until the replica's files are closed.
+            let reason = replica.stop().wait().err().or(replica.status().stopped);
+            let reason = reason.unwrap_or(StopReason::Requested);
+            crate::log!("replica {} has stopped: {reason}", replica.id());
+            process::exit(reason.is_failure().into());
+        });
+    }
 }
 
 /// Logs leadership and repair events until the replica stops.

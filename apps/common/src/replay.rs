@@ -20,7 +20,8 @@ const SNAPSHOTS_MAX: usize = 3;
 
 /// A state machine that can be restored from an archive.
 pub trait Restorable: RawStateMachine + Sized {
-    /// The cluster name that is passed to [`start`](crate::ReplicaOptions::start).
+    /// The name that is passed to [`start`](crate::ReplicaOptions::start). It is both the cluster
+    /// token and the format of the data directory.
     const CLUSTER_NAME: &str;
 
     /// Creates an empty state machine that keeps all of its files in `dir`.

@@ -10,7 +10,7 @@ use littleraft_archive::args::{AccessArgs, RecoveryTargetArgs};
 use littleraft_archive::{Archive, ArchiveError, RecoveryTarget, Staging, TimelineId, WorkDir};
 use littleraft_tools::restore::Restoration;
 
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member, record_format};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
 
 /// The flags that control how a member is restored. The first member creates a timeline, and the
@@ -148,6 +148,9 @@ impl RestoreOptions {
             println!("{}", self.mode.next_step(timeline));
         }
         println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
+        if self.members.len() > 1 {
+            println!("The cluster starts once all members are running.");
+        }
     }
 }
 
@@ -166,5 +169,6 @@ fn create<M: Restorable>(
     let replayed = replay(&scratch)?;
     let timeline = replayed.past.restore(dir, member, &M::create(&state)?)?;
     fs::rename(state, dir.join(STATE_DIR))?;
+    record_format(dir, M::CLUSTER_NAME)?;
     Ok((replayed.to_string(), timeline))
 }

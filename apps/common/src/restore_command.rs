@@ -50,7 +50,7 @@ impl RestoreCommand {
     }
 
     /// Returns the command that moves the data directory aside, if it has files. A restore requires
-    /// an empty directory, and a waiting member has already created an empty state in it.
+    /// an empty directory, and a waiting member has already created an empty log in it.
     fn move_aside(&self) -> Option<String> {
         fs::read_dir(&self.data_dir).ok()?.next()?.ok()?;
         let (dir, now) = (full_path(&self.data_dir), SystemTime::UNIX_EPOCH.elapsed());

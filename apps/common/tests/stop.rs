@@ -7,7 +7,6 @@ mod wait;
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::mpsc;
 use std::{env, fs, io};
 
 use apps_common::{ReplicaOptions, Restorable};
@@ -104,24 +103,17 @@ fn replica_does_not_join_another_app() {
     assert_eq!(replica.status().members.len(), 1);
 }
 
-/// The library's tests check the effect of the option.
 #[test]
-fn flag_extends_the_wait_for_initial_members() {
-    let waits_for_all = |flags: &[&str]| {
-        let directory = tempfile::tempdir().unwrap();
-        let data_dir = format!("--data-dir={}/1", directory.path().display());
-        let members = [1, 2, 3].map(|id| format!("{id}={}", address::free_address()));
-        let members = format!("--members={}", members.join(","));
-        let options =
-            Options::parse_from([&["app", "--listen=", &data_dir, &members], flags].concat());
-        let (sender, wait) = mpsc::channel();
-        let started = options.replica.start("test", |builder| {
-            let builder = builder.bootstrap(|it| sender.send(it.wait_for_all).unwrap());
-            builder.start(|| Nothing)
-        });
-        started.unwrap().0.stop().wait().unwrap();
-        wait.try_recv().unwrap()
-    };
-    assert!(!waits_for_all(&[]));
-    assert!(waits_for_all(&["--wait-for-all-initial-members"]));
+fn data_directory_of_another_app_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}/1", directory.path().display());
+    let members = format!("--members=1={}", address::free_address());
+    let options = Options::parse_from(["app", "--listen=", &data_dir, &members]).replica;
+    let start = |app| options.start(app, |builder| builder.start(|| Nothing));
+    start("jobs-2").unwrap().0.stop().wait().unwrap();
+    for other in ["logs-2", "jobs-3"] {
+        let error = start(other).err().expect("start should be rejected");
+        assert!(error.to_string().contains("format `jobs-2`"), "{error}");
+    }
+    start("jobs-2").unwrap().0.stop().wait().unwrap();
 }

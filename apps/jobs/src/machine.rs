@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use apps_common::{DiskSpace, Recoverable, Restorable, unix_nanos};
+use apps_common::{DiskSpace, Recoverable, Recovery, Restorable, unix_nanos};
 use bytes::Bytes;
-use littleraft::raw::{LeaderQuery, LogId};
+use littleraft::raw::LeaderQuery;
 use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -174,8 +174,8 @@ impl Restorable for Machine {
 }
 
 impl Recoverable for Machine {
-    fn durable_position(_: &Path, _: u64) -> io::Result<Option<LogId>> {
-        Ok(None)
+    fn add_state(recovery: Recovery, _: &Path, _: u64) -> io::Result<Recovery> {
+        Ok(recovery)
     }
 }
 

@@ -23,8 +23,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, ReplicaOptions,
-    RestoreOptions, bind,
+    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, Process,
+    ReplicaOptions, RestoreOptions, bind,
 };
 use axum::Router;
 use clap::Parser;
@@ -81,6 +81,7 @@ fn main() -> ExitCode {
 
 #[tokio::main]
 async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
+    let process = Process::exit_on_signal()?;
     let tls = Acceptor::new(&options.replica.tls)?;
     let port = Port::new(bind(&options.replica.listen).await?)?;
     let metrics_port = match &options.listen_metrics {
@@ -89,7 +90,7 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     };
     let admin = AdminEndpoint::bind(&options.replica).await?;
     let service = Service::start(&options.replica, options.max_job_size)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    process.exit_with_replica(&service.replica, &service.archiving);
     if let Some(admin) = admin {
         admin.serve(&service.replica, &service.metrics, Router::new());
     }

@@ -248,6 +248,11 @@ impl DurableStateMachine for Machine {
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.saved.clone()
     }
+
+    /// The first command that changes anything sets the policy.
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.logs.policy.is_none())
+    }
 }
 
 /// A point-in-time view of the stored lines.

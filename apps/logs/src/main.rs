@@ -53,7 +53,7 @@ use std::sync::Arc;
 
 use apps_common::{
     Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, Connector, DemoOptions, Metrics, Port,
-    ReplicaOptions, RestoreOptions, WebOptions, bind,
+    Process, ReplicaOptions, RestoreOptions, WebOptions, bind,
 };
 use axum::Router;
 use axum::http::HeaderValue;
@@ -194,13 +194,14 @@ async fn serve(
     flags: PolicyChange,
     users: Option<Users>,
 ) -> Result<(), Box<dyn Error>> {
+    let process = Process::exit_on_signal()?;
     let tls = Acceptor::new(&options.tls)?;
     let listener = bind(&options.listen).await?;
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
     let admin = AdminEndpoint::bind(options).await?;
     let service = Service::start(options, flags)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    process.exit_with_replica(&service.replica, &service.archiving);
     if let Some(admin) = admin {
         admin.serve(
             &service.replica,

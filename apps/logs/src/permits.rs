@@ -59,7 +59,7 @@ impl Permits {
             semaphore
         };
         tenants
-            .ids()
+            .tenant_ids()
             .map(of_tenant)
             .chain([Arc::clone(&self.all)])
             .collect()

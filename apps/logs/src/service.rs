@@ -8,13 +8,12 @@ use std::time::Duration;
 use std::{io, thread};
 
 use apps_common::{
-    ArchiveHandle, DiskSpace, Metrics, Recoverable, ReplicaOptions, Restorable, Started,
+    ArchiveHandle, DiskSpace, Metrics, Recoverable, Recovery, ReplicaOptions, Restorable, Started,
     propose_options, unix_nanos,
 };
 use axum::http::StatusCode;
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError, StartError};
-use littleraft::raw::{DurableStateMachine, LogId};
 use littleraft::status::Status;
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 use tokio::task::spawn_blocking;
@@ -83,8 +82,8 @@ impl Restorable for Machine {
 }
 
 impl Recoverable for Machine {
-    fn durable_position(dir: &Path, _: u64) -> io::Result<Option<LogId>> {
-        Ok(Some(Self::create(dir)?.last_persisted().0))
+    fn add_state(recovery: Recovery, dir: &Path, _: u64) -> io::Result<Recovery> {
+        Ok(recovery.machine(&Self::create(dir)?))
     }
 }
 

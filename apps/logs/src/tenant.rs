@@ -50,7 +50,7 @@ pub struct Tenant(String);
 
 impl Tenants {
     /// Iterates over the IDs in order.
-    pub fn ids(&self) -> impl Iterator<Item = &str> {
+    pub fn tenant_ids(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 

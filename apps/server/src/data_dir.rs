@@ -1,16 +1,15 @@
-//! The layout of a data directory: the log, plus either the store (full member) or a marker file
-//! (witness).
+//! The layout of a data directory. The library's log is in the directory itself, next to either
+//! `state/store.redb` (full member) or a marker file (witness).
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use littleraft::storage::Identity;
-use littleraft_tools::inspect;
 use littleraft_wal::{Disk, RealDisk};
 use rustix::io::Errno;
 
+const STORE_FILE: &str = "store.redb";
 const WITNESS_MARKER: &str = "This directory is a witness's: little-raft serve --witness\n";
 
 /// An error that makes a data directory unusable.
@@ -35,6 +34,13 @@ pub enum DirError {
          migrate with `etcdctl snapshot save` and `little-raft snapshot restore`", .0.display()
     )]
     OfEtcd(PathBuf),
+    /// The directory was written by an earlier version, which kept the log in a subdirectory.
+    #[error(
+        "{} has the layout of an earlier version, which this server cannot read; run `snapshot \
+         save` against that version, and `little-raft snapshot restore` with another --data-dir",
+        .0.display()
+    )]
+    FormerLayout(PathBuf),
     /// The directory cannot be accessed.
     #[error("cannot use the data directory {}: {source}; {}", path.display(), remedy(source))]
     Io {
@@ -69,21 +75,24 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     matches!(error, Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// Returns the directory of a replica's log.
-pub fn log_dir(data_dir: &Path) -> PathBuf {
-    data_dir.join("raft")
-}
-
-/// Returns the identity of the member that previously used this directory. Returns `None` if the
-/// identity is unreadable; that error is reported later, when the log is opened.
-pub(crate) fn recorded(data_dir: &Path) -> Option<Identity> {
-    let identity = inspect::identity(&log_dir(data_dir));
-    identity.ok().flatten()
+/// Returns the directory of the store, which a repair moves aside.
+pub(crate) fn state_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join("state")
 }
 
 /// Returns the path of the store file.
 pub(crate) fn store_file(data_dir: &Path) -> PathBuf {
-    data_dir.join("store.redb")
+    store_file_in(&state_dir(data_dir))
+}
+
+/// Returns the path of the store file, given the directory of the store.
+pub(crate) fn store_file_in(state_dir: &Path) -> PathBuf {
+    state_dir.join(STORE_FILE)
+}
+
+/// Returns whether the directory contains a log.
+pub(crate) fn has_log(data_dir: &Path) -> bool {
+    data_dir.join("manifest").exists()
 }
 
 /// Returns the path of the key that signs this member's simple tokens.
@@ -91,19 +100,27 @@ pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
     data_dir.join("token.key")
 }
 
+/// Rejects a directory of etcd or of an earlier version. Without this check, the server would
+/// ignore that data, and bootstrap an empty cluster.
+pub(crate) fn check_layout(data_dir: &Path) -> Result<(), DirError> {
+    if data_dir.join("raft").exists() || data_dir.join(STORE_FILE).exists() {
+        Err(DirError::FormerLayout(data_dir.into()))
+    } else if data_dir.join("member").exists() && !has_log(data_dir) {
+        Err(DirError::OfEtcd(data_dir.into()))
+    } else {
+        Ok(())
+    }
+}
+
 /// Creates the data directory, or checks that an existing directory belongs to the same kind of
-/// member (full or witness). The log performs the same check, but only after it has received a
-/// member list, which is too late to prevent a store file from being created.
+/// member (full or witness). The library performs the same check, but too late to prevent a store
+/// file from being created.
 pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     let failed = |source| DirError::Io {
         path: data_dir.into(),
         source,
     };
-    // Without this check, the server would bootstrap an empty cluster in place of the existing etcd
-    // cluster.
-    if data_dir.join("member").exists() && !log_dir(data_dir).exists() {
-        return Err(DirError::OfEtcd(data_dir.into()));
-    }
+    check_layout(data_dir)?;
     make(data_dir).map_err(failed)?;
     let mark = data_dir.join("witness");
     match is_witness {
@@ -111,7 +128,7 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
         true if mark.exists() => Ok(()),
         true => write(&mark, WITNESS_MARKER).map_err(failed),
         false if mark.exists() => Err(DirError::IsWitness(data_dir.into())),
-        false => Ok(()),
+        false => make(&state_dir(data_dir)).map_err(failed),
     }
 }
 

@@ -22,8 +22,8 @@ use crate::command::command::Kind;
 use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
 use crate::status::{
-    log_full, members_error_status, no_leader, rejected, stopped, timed_out, too_many_requests,
-    transfer_took_too_long,
+    log_full, members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
+    too_many_requests, transfer_took_too_long,
 };
 use crate::store::{
     CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
@@ -276,14 +276,14 @@ impl Node {
     /// Returns an error if the transfer is rejected or times out.
     pub async fn move_leader(&self, to: ReplicaId) -> Result<(), Status> {
         // As in etcd, a follower does not forward the request.
-        let (status, replica) = (self.replica.status(), &self.replica);
-        let outcome = match status.leader {
-            Some(leader) if leader == status.id => replica.transfer_leadership(Some(to)).await,
-            leader => Err(TransferError::NotLeader { leader }),
-        };
-        match outcome {
+        let status = self.replica.status();
+        match status.leader {
+            Some(leader) if leader == to => return Ok(()),
+            Some(leader) if leader == status.id => {}
+            _ => return Err(not_leader()),
+        }
+        match self.replica.transfer_leadership(Some(to)).await {
             Ok(_) => Ok(()),
-            Err(TransferError::NotLeader { leader }) if leader == Some(to) => Ok(()),
             Err(TransferError::TimedOut) if self.replica.status().stopped.is_some() => {
                 Err(stopped())
             }

@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use apps_common::recover::{RecoverError as CommonError, RecoverOptions};
 use clap::Args;
-use littleraft::raw::{DurableStateMachine, LogId};
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
 use littleraft_archive::{Archive, Branch};
 use littleraft_cli::progress;
 use littleraft_tools::preserve_owner;
 use littleraft_tools::recover::{Recovered, Recovery, Survivor, recover_cluster};
 
 use crate::backup::bump::{self, Bump};
-use crate::data_dir::{log_dir, store_file};
+use crate::data_dir::{DirError, check_layout, store_file};
 use crate::store::{Salvage, Store, StoreError};
 
 const ARCHIVE_HELP: &str = "URL of the cluster's archive, if any. It is compared with this member, \
@@ -46,6 +46,9 @@ pub enum RecoverError {
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The data directory belongs to etcd or to an earlier version.
+    #[error(transparent)]
+    DataDir(#[from] DirError),
     /// The data directory is unusable, or the output cannot be written.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -74,9 +77,10 @@ pub fn run(args: &RecoverArgs) -> Result<(), RecoverError> {
 
 fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     let dir = &args.options.data_dir;
-    let (log, file) = (log_dir(dir), store_file(dir));
+    check_layout(dir)?;
+    let file = store_file(dir);
     let restore = "little-raft snapshot restore URL";
-    let (survivor, archive) = args.options.inspect(&log, restore)?;
+    let (survivor, archive) = args.options.inspect(dir, restore)?;
     let salvage = (args.salvage && file.exists())
         .then(|| Salvage::open(&file))
         .transpose()?;
@@ -91,39 +95,50 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     if !args.options.accept_data_loss {
         return Ok(print_consequences(&survivor, args)?);
     }
-    let recover_at = |at, own| recover(&log, archive.as_ref(), args.bump.bump_revision, at, own);
+    let bump = args.bump.bump_revision;
+    let recover_with = |store: &Store, own| recover(dir, archive.as_ref(), bump, store, own);
     // The store stays open, and therefore locked, until the recovery is complete.
     let recovered = if let Some(salvage) = salvage {
         // Remove the records last, so that a crash cannot leave an incomplete store in the old cluster.
         let point = &salvage.point;
-        let recovered = recover_at(point.position, point.revision.unsigned_abs())?;
+        let store = empty_store_at(point.position)?;
+        let recovered = recover_with(&store, point.revision.unsigned_abs())?;
         salvage.finish()?;
         recovered
     } else if file.exists() {
         let store = Store::open(&file)?;
-        recover_at(store.last_persisted().0, store.revision())?
+        recover_with(&store, store.revision())?
     } else {
-        recover_at(LogId::default(), 0)?
+        recover_with(&empty_store_at(LogId::default())?, 0)?
     };
     Ok(io::stdout().write_all(done(&recovered, dir).as_bytes())?)
 }
 
-/// Recovers the cluster, given the store's position and its `own` revision.
+/// Returns a substitute for a store that cannot be opened, because a recovery only compares the
+/// store's position with the log.
+fn empty_store_at(position: LogId) -> io::Result<Store> {
+    let mut store = Store::in_memory()?;
+    store.commit(position, &LibraryState::default())?;
+    store.flush()?;
+    Ok(store)
+}
+
+/// Recovers the cluster, given the store and its `own` revision.
 fn recover(
-    log: &Path,
+    dir: &Path,
     archive: Option<&Archive>,
     mut bump: u64,
-    at: LogId,
+    store: &Store,
     own: u64,
 ) -> Result<Recovered, CommonError> {
     let _sign = progress::busy("recovering");
-    let mut recovery = Recovery::accept_data_loss().machine_at(at);
+    let mut recovery = Recovery::accept_data_loss().machine(store);
     if let Some(archive) = archive {
         let Branch { id, revision } = archive.create_timeline(own, bump)?;
         (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
     }
     let recovery = recovery.first_command(bump::raise(bump));
-    Ok(recover_cluster(log, &recovery)?)
+    Ok(recover_cluster(dir, &recovery)?)
 }
 
 fn print_consequences(survivor: &Survivor, args: &RecoverArgs) -> io::Result<()> {

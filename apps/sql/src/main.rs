@@ -18,8 +18,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, ReplicaOptions,
-    RestoreOptions, WebOptions, bind, read_tokens,
+    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, Process,
+    ReplicaOptions, RestoreOptions, WebOptions, bind, read_tokens,
 };
 use axum::Router;
 use clap::Parser;
@@ -108,6 +108,7 @@ fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
 }
 
 async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
+    let process = Process::exit_on_signal()?;
     let tokens = options.token_file.as_deref().map(read_tokens);
     let tokens = tokens.transpose()?.unwrap_or_default();
     let peer_tls = &options.replica.peer_tls;
@@ -119,7 +120,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let port = Port::new(listener)?;
     let admin = AdminEndpoint::bind(&options.replica).await?;
     let service = Service::start(&options.replica)?;
-    apps_common::exit_with_replica(&service.replica, &service.archiving)?;
+    process.exit_with_replica(&service.replica, &service.archiving);
     if let Some(admin) = admin {
         admin.serve(&service.replica, &service.metrics, Router::new());
     }

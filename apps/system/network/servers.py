@@ -38,6 +38,10 @@ class Server(Member):
         self.cluster.lab.enter(self.host)
         return super().request(*arguments, **options)
 
+    def is_healthy(self):
+        self.cluster.lab.enter(self.host)
+        return super().is_healthy()
+
     def get(self, key):
         return self.request("kv/range", {"key": encoded(key)})
 

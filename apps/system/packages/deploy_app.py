@@ -224,8 +224,13 @@ def reject_unauthenticated():
         remove = subprocess.run(f"{NAME} member remove 5 --endpoints 10.0.0.3:7100 {flags}".split(), capture_output=True, text=True)
         assert remove.returncode == 1 and "cannot reach a replica" in remove.stderr, remove
         join = f"{NAME} serve --id 9 --data-dir other-{len(flags)} --listen 127.0.0.1:0 --peer-address 10.0.0.9:7000 --join 10.0.0.3:7000"
-        peer = subprocess.run(f"{join} {flags}".split(), capture_output=True, text=True, timeout=2 * TIMEOUT)
-        assert peer.returncode == 1 and "no member responded to the join request" in peer.stderr, peer
+        log = Path(f"other-{len(flags)}.log")
+        with log.open("w") as output, subprocess.Popen(f"{join} {flags}".split(), stderr=output) as peer:
+            try:
+                until("the untrusted peer to log its wait", lambda: "no member has replied" in log.read_text())
+            finally:
+                peer.terminate()
+        assert peer.returncode == 0 and "has started" not in log.read_text(), log.read_text()
     await_voters([3, 4, 5])
     print("ok: peers and administrative clients without a trusted certificate are rejected")
 

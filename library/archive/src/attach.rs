@@ -16,9 +16,10 @@ impl Archive {
     /// archive has data or is unreachable. Call it on every replica that [writes](Self::write) the
     /// archive.
     ///
-    /// Such a replica waits for a peer that has the cluster's data, and logs the reason together
-    /// with the result of `restore_hint`, which tells the operator how to restore the archive.
-    /// Restarting, joining, rejoining and starting a restored cluster do not depend on the archive.
+    /// Such a replica waits for a peer that has the cluster's data. If no initial member has any,
+    /// it logs the reason together with the result of `restore_hint`, which explains how to
+    /// restore. Restarting, joining, rejoining and starting a restored cluster do not depend on the
+    /// archive.
     pub fn attach<M: RawStateMachine>(
         &self,
         builder: Builder<M>,

@@ -3,7 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
-use crate::{Identity, ReplicaId};
+use crate::{Identity, MemberId};
 
 /// The configuration of a replica. [`Config::new`] provides defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -11,18 +11,9 @@ pub struct Config {
     /// The id of the cluster that the replica belongs to.
     pub cluster: u64,
     /// The id of this replica.
-    pub id: ReplicaId,
-    /// The id of the replica's data directory.
-    pub directory_id: u64,
-    /// The incarnation number, as computed by [`Identity::next_incarnation`]. It should increase
-    /// with every restart.
-    pub incarnation: u64,
-    /// Whether the replica joined a running cluster, as opposed to being an initial member.
-    pub has_joined: bool,
-    /// Whether the cluster was restored or recovered, in which case it is never a duplicate.
-    pub is_restored: bool,
-    /// The hash of the cluster token, which the first leader adds to the membership.
-    pub token_hash: Option<u64>,
+    pub id: MemberId,
+    /// A random number that is different at each start. It matches replies to their requests.
+    pub process: u64,
     /// The heartbeat interval and the election timeout.
     pub timing: Timing,
     /// Whether this replica is a witness. A witness has no state machine and serves no reads. If it
@@ -32,15 +23,8 @@ pub struct Config {
     /// Enables lease reads, which need no heartbeat round. All replicas must use the same setting.
     /// Lease reads are safe only if clock drift stays within the configured limit.
     pub leases: Option<Leases>,
-    /// How long an initial member without data waits for the other initial members to report
-    /// whether the cluster already exists. Zero disables this check, and is the default for a
-    /// sole initial member.
-    pub bootstrap_wait: Duration,
-    /// Whether a replica that starts without data requests re-admission when the cluster still
-    /// associates the replica's id with its previous data directory.
-    pub requests_readmission: bool,
-    /// The seed for randomized election timeouts. The replica id and incarnation number are mixed
-    /// in, so all replicas can use the same seed.
+    /// The seed for randomized election timeouts. The replica id and the process id are mixed in,
+    /// so all replicas can use the same seed.
     pub seed: u64,
     /// The maximum total size of the entries in one message, in bytes. A single larger entry is
     /// still sent.
@@ -61,23 +45,15 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the default configuration for the given replica.
-    pub fn new(identity: &Identity) -> Self {
-        let mut initial_members = identity.initial_members.iter();
-        let has_peers = initial_members.len() > 1;
+    /// Returns the default configuration for the given replica and [process id](Self::process).
+    pub fn new(identity: &Identity, process: u64) -> Self {
         Self {
             cluster: identity.cluster,
-            id: identity.replica,
-            directory_id: identity.directory_id,
-            incarnation: identity.incarnation,
-            has_joined: !initial_members.any(|member| member.id == identity.replica),
-            is_restored: false,
-            token_hash: None,
+            id: identity.member_id(),
+            process,
             timing: Timing::default(),
             witness: false,
             leases: None,
-            bootstrap_wait: Duration::from_secs(if has_peers { 10 } else { 0 }),
-            requests_readmission: true,
             seed: identity.directory_id,
             max_message_bytes: 256 << 10,
             max_in_flight_bytes: 16 << 20,
@@ -86,6 +62,11 @@ impl Config {
             max_cache_bytes: 32 << 20,
             max_apply_bytes: 4 << 20,
         }
+    }
+
+    /// Returns the random start of this process's request numbers, which leaves room to count up.
+    pub fn first_number(&self) -> u64 {
+        self.process % (1 << 63)
     }
 }
 

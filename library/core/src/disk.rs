@@ -3,7 +3,6 @@
 
 use alloc::boxed::Box;
 
-use crate::eligibility::MemberStatus;
 use crate::raft::Common;
 use crate::{HardState, SnapshotMeta, Write};
 
@@ -49,10 +48,8 @@ impl Common {
                 term: self.term,
                 vote: self.vote,
                 committed: self.committed,
-                replaced_in: self.status.replaced_in(),
-                diverged_at: self.status.diverged_at(),
+                diverged_at: self.diverged_at,
                 lost_up_to: self.lost_up_to,
-                is_rolled_back: self.status == MemberStatus::RolledBack,
             },
             base: disk.base.take(),
             entries: self.log.take_unwritten(disk.last_write),

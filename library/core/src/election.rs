@@ -23,14 +23,14 @@ use crate::follower::FollowerState;
 use crate::leader::Leader;
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Campaign, LogId, RaftEvent, ReplicaId, Vote, VoteRejection};
+use crate::{Campaign, LogId, MemberId, RaftEvent, VoteRejection};
 
 /// The state of a candidate or pre-candidate.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Candidate {
     /// The request that was sent to all voters.
     pub(crate) request: RequestVote,
-    votes: BTreeSet<ReplicaId>,
+    votes: BTreeSet<MemberId>,
 }
 
 impl Raft {
@@ -42,8 +42,8 @@ impl Raft {
             return;
         }
         let reason = match self.common.recent_crash() {
-            Some(crash) => Campaign::Crash(crash.leader),
-            None => Campaign::Silence(self.common.leader, self.common.since_last_contact()),
+            Some(crash) => Campaign::Crash(crash.leader.replica),
+            None => Campaign::Silence(self.common.leader_id(), self.common.since_last_contact()),
         };
         if self.common.leader.is_some() {
             self.become_follower(self.common.term, None);
@@ -59,7 +59,7 @@ impl Raft {
 
     /// Stops supporting a leader that has probably crashed. A false report is harmless, because the
     /// other voters reject the pre-vote, and the next heartbeat restores the leader.
-    pub(crate) fn handle_crash(&mut self, peer: ReplicaId) {
+    pub(crate) fn handle_crash(&mut self, peer: MemberId) {
         if self.common.leader == Some(peer) && peer != self.common.config.id {
             self.become_follower(self.common.term, None);
             self.common.schedule_early_election(peer);
@@ -67,7 +67,7 @@ impl Raft {
     }
 
     /// Becomes a follower of `leader` in `term`, which may be the current term.
-    pub(crate) fn become_follower(&mut self, term: u64, leader: Option<ReplicaId>) {
+    pub(crate) fn become_follower(&mut self, term: u64, leader: Option<MemberId>) {
         let common = &mut self.common;
         assert!(term >= common.term, "the term must not decrease");
         if term > common.term {
@@ -103,7 +103,7 @@ impl Raft {
     /// from all other voters (Raft Figure 2).
     fn become_candidate(&mut self, kind: VoteKind) {
         let request = self.start_campaign(self.common.term + 1, kind);
-        self.common.vote_for(self.common.own_vote());
+        self.common.vote_for(self.common.config.id);
         for voter in self.common.other_voters() {
             // The term, the vote and the last log position in the request must be durable before
             // the request is sent.
@@ -115,13 +115,15 @@ impl Raft {
 
     /// Enters the candidate state and returns the request to send to the other voters.
     fn start_campaign(&mut self, term: u64, kind: VoteKind) -> RequestVote {
-        self.common.forget_newer_bindings();
         // Clear the current leader. Otherwise, this replica would keep rejecting vote requests from
         // other candidates after that leader has failed.
         self.become_follower(term, None);
         let request = RequestVote {
+            number: self.common.outbox.next_number(),
+            sent: self.common.now.monotonic,
+            estimate: self.common.estimator.estimate,
             kind,
-            ..self.common.pre_vote()
+            last: self.common.log.last(),
         };
         let votes = BTreeSet::new();
         self.state = ServerState::Candidate(Candidate { request, votes });
@@ -129,8 +131,7 @@ impl Raft {
     }
 
     /// Handles a RequestVote RPC (Raft Figure 2). `term` is the candidate's term.
-    pub(crate) fn handle_request_vote(&mut self, vote: Vote, term: u64, request: RequestVote) {
-        let from = vote.candidate;
+    pub(crate) fn handle_request_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
         if request.kind == VoteKind::PreVote {
             return self.handle_pre_vote(from, term, request);
         }
@@ -140,13 +141,8 @@ impl Raft {
         // exempt, because the leader has given up its lease (see `Leader::has_lease`).
         let is_transfer = request.kind == VoteKind::Transfer;
         if term >= self.common.term && self.common.supports_leader() && !is_transfer {
-            let rejection = VoteRejection::HasLeader(self.common.leader);
+            let rejection = VoteRejection::HasLeader(self.common.leader_id());
             return self.common.report_rejection(from, rejection);
-        }
-        if !self.common.may_vote() {
-            return self
-                .common
-                .report_rejection(from, VoteRejection::MayNotVote);
         }
         if !self.adopt_term(from, term, false) {
             return;
@@ -154,16 +150,18 @@ impl Raft {
         let common = &mut self.common;
         let rejection = match common.vote {
             _ if term < common.term => Some(VoteRejection::StaleTerm),
-            Some(other) if other != vote => Some(VoteRejection::Voted(other.candidate)),
+            Some(other) if other != from => Some(VoteRejection::Voted(other.replica)),
             // Reject the request if this term already has a leader. The election is over, and this
             // replica may have lost the record of a vote that it already cast in this term.
-            None if common.follower.has_leader() => Some(VoteRejection::HasLeader(common.leader)),
+            None if common.follower.has_leader() => {
+                Some(VoteRejection::HasLeader(common.leader_id()))
+            }
             _ => common.check_up_to_date(request.last),
         };
         if let Some(rejection) = rejection {
             common.report_rejection(from, rejection);
         } else if common.vote.is_none() {
-            common.vote_for(vote);
+            common.vote_for(from);
             // The first heartbeat of a distant candidate takes a round trip to arrive.
             common.estimator.adopt(request.estimate, 0);
             common.reset_election_timer();
@@ -176,7 +174,7 @@ impl Raft {
     // ANCHOR: handle_pre_vote
     /// Handles a pre-vote request (thesis §9.6). The request does not change this replica's state,
     /// unless the candidate's term is implausibly high.
-    fn handle_pre_vote(&mut self, from: ReplicaId, term: u64, request: RequestVote) {
+    fn handle_pre_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
         let supports_leader = self.common.supports_leader();
         if self.common.is_distant(term) {
             if !supports_leader {
@@ -185,8 +183,7 @@ impl Raft {
             return;
         }
         let common = &mut self.common;
-        let rejection = match common.leader {
-            _ if !common.may_vote() => Some(VoteRejection::MayNotVote),
+        let rejection = match common.leader_id() {
             leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
             _ if term < common.term => Some(VoteRejection::StaleTerm),
             _ => common.check_up_to_date(request.last),
@@ -228,8 +225,7 @@ impl Raft {
     /// Handles a vote reply from the current term. Replies from other terms do not reach this
     /// method: a reply from an older term is dropped, and a reply from a newer term ends the
     /// election.
-    pub(crate) fn handle_request_vote_reply(&mut self, from: ReplicaId, reply: RequestVoteReply) {
-        self.common.initial_member_answered(from);
+    pub(crate) fn handle_request_vote_reply(&mut self, from: MemberId, reply: RequestVoteReply) {
         let ServerState::Candidate(candidate) = &self.state else {
             return;
         };
@@ -240,20 +236,20 @@ impl Raft {
 
     /// Counts the candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
-        let own = self.common.own_vote();
+        let own = self.common.config.id;
         if self.common.disk.is_hard_state_durable() && self.common.vote == Some(own) {
-            self.count_vote(own.candidate);
+            self.count_vote(own);
         }
     }
 
-    fn count_vote(&mut self, voter: ReplicaId) {
+    fn count_vote(&mut self, voter: MemberId) {
         let ServerState::Candidate(candidate) = &mut self.state else {
             return;
         };
         let votes = &mut candidate.votes;
         votes.insert(voter);
         let membership = self.common.log.membership();
-        if !membership.has_quorum(|id| votes.contains(&id)) {
+        if !membership.has_quorum_of(|id| votes.contains(&id)) {
             return;
         }
         if candidate.request.kind == VoteKind::PreVote {
@@ -272,10 +268,10 @@ impl Raft {
 
     /// Handles TimeoutNow, with which the leader transfers leadership to this replica (thesis
     /// §3.10).
-    pub(crate) fn handle_timeout_now(&mut self, from: ReplicaId) {
+    pub(crate) fn handle_timeout_now(&mut self, from: MemberId) {
         let common = &self.common;
         if common.leader == Some(from) && common.is_eligible_to_lead() && common.may_campaign() {
-            let transfer = RaftEvent::ElectionStarted(Campaign::Transfer(from));
+            let transfer = RaftEvent::ElectionStarted(Campaign::Transfer(from.replica));
             self.common.out.events.push(transfer);
             self.become_candidate(VoteKind::Transfer);
         }
@@ -290,25 +286,22 @@ impl Raft {
         common.heartbeat_timer.start(common.now.monotonic);
         common.last_contact = common.now.monotonic;
         common.reads.restart();
-        common.forget_newer_bindings();
         self.state = ServerState::Leader(Leader::new(common));
     }
 }
 
 impl Common {
-    /// Returns a new pre-vote request.
-    pub(crate) fn pre_vote(&mut self) -> RequestVote {
-        RequestVote {
-            number: self.outbox.next_number(),
-            sent: self.now.monotonic,
-            estimate: self.estimator.estimate,
-            kind: VoteKind::PreVote,
-            last: self.log.last(),
-        }
+    /// Returns whether this replica may request votes, which it does not while its disk is stalled.
+    /// Its role is irrelevant, because even a learner or a witness may have the only up-to-date
+    /// log.
+    fn may_campaign(&self) -> bool {
+        let election = self.config.timing.election_nanos();
+        let hangs = |since| self.now.monotonic.saturating_sub(since) >= election;
+        !self.is_removed && !self.disk.busy_since.is_some_and(hangs)
     }
 
-    pub(crate) fn other_voters(&self) -> Vec<ReplicaId> {
-        let voters = self.log.membership().voters();
+    fn other_voters(&self) -> Vec<MemberId> {
+        let voters = self.log.membership().voting_ids();
         voters.filter(|&voter| voter != self.config.id).collect()
     }
 
@@ -326,17 +319,13 @@ impl Common {
         (!self.is_up_to_date(last)).then_some(VoteRejection::StaleLog(last))
     }
 
-    fn report_rejection(&mut self, candidate: ReplicaId, reason: VoteRejection) {
-        let event = RaftEvent::VoteRejected(candidate, reason);
+    fn report_rejection(&mut self, candidate: MemberId, reason: VoteRejection) {
+        let event = RaftEvent::VoteRejected(candidate.replica, reason);
         self.out.events.push(event);
     }
 
-    fn own_vote(&self) -> Vote {
-        Vote::new(self.config.id, self.config.directory_id)
-    }
-
-    fn vote_for(&mut self, vote: Vote) {
-        self.vote = Some(vote);
+    fn vote_for(&mut self, candidate: MemberId) {
+        self.vote = Some(candidate);
         self.disk.save_hard_state();
     }
 

@@ -8,7 +8,7 @@ use core::iter;
 use crate::config::nanos;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::raft::Common;
-use crate::{Entry, EntryKind, LogId, ReplicaId};
+use crate::{Entry, EntryKind, LogId, MemberId};
 
 /// A follower's replication state for the current term. A pre-candidate keeps this state, because
 /// its term has not changed.
@@ -19,7 +19,7 @@ pub(crate) struct FollowerState {
     /// The highest index at which this log is known to match the leader's.
     pub(crate) verified: u64,
     /// The leader's commit index.
-    leader_committed: u64,
+    pub(crate) leader_committed: u64,
     /// The highest index that this follower has acknowledged, or will acknowledge when the pending
     /// sync completes.
     acknowledged: u64,
@@ -46,7 +46,7 @@ impl Common {
     /// Returns the leader's position if it conflicts with a committed entry (see `divergence.rs`).
     pub(crate) fn handle_append_entries(
         &mut self,
-        from: ReplicaId,
+        from: MemberId,
         append: AppendEntries,
     ) -> Result<(), LogId> {
         if !is_well_formed(append.prev, &append.entries, self.term) {
@@ -57,7 +57,7 @@ impl Common {
         if let Some(at) = positions.find(|at| self.contradicts(*at)) {
             return Err(at);
         }
-        self.update_lost(append.acknowledged);
+        self.update_lost(append.acknowledged, append.committed);
         // The consistency check. Committed entries always match the leader's, even if they have
         // been compacted (Leader Completeness, Raft §5.4).
         let prev = append.prev.index;
@@ -78,7 +78,6 @@ impl Common {
         follower.last_request = follower.last_request.max(append.stamp);
         follower.verified = follower.verified.max(matched);
         self.update_committed(append.committed);
-        self.check_unbound_witness(append.committed);
         self.compact_if_witness(append.compact_to);
         Ok(())
     }
@@ -143,7 +142,6 @@ impl Common {
     /// them.
     fn truncate_log(&mut self, index: u64) {
         self.log.truncate(index);
-        self.enter_membership(&self.log.membership().clone());
         // Verified entries are only removed if a term has two leaders, which never happens in a
         // correct cluster.
         self.follower.verified = self.follower.verified.min(index - 1);
@@ -217,7 +215,7 @@ impl Common {
 
     /// Rejects a request from the leader of an earlier term, so that the old leader learns the
     /// current term from the reply. Other stale messages get no reply.
-    pub(crate) fn reject_stale_term(&mut self, from: ReplicaId, body: Body) {
+    pub(crate) fn reject_stale_term(&mut self, from: MemberId, body: Body) {
         let prev = match body {
             Body::AppendEntries(append) => append.prev.index,
             Body::Heartbeat(_) => 0,

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::{
-    Codec, Entry, EntryKind, HardState, LeaderQuery, LogId, Member, Message, ReplicaId, Role,
-    SnapshotMeta, Timing,
+    Codec, Entry, EntryKind, HardState, LeaderQuery, LogId, Member, MemberId, Message, ReplicaId,
+    Role, SnapshotMeta, Timing,
 };
 
 /// The current time, in nanoseconds.
@@ -29,9 +29,9 @@ pub enum Input {
     /// A message from a peer.
     Message(Box<Message>),
     /// Recent messages to this peer may have been lost.
-    Unreachable(ReplicaId),
+    Unreachable(MemberId),
     /// The peer's process has probably ended. If it was the leader, a pre-vote starts shortly.
-    Crashed(ReplicaId),
+    Crashed(MemberId),
     /// Appends a proposal to the log, or forwards it to the current leader. Unless it is lost in
     /// transit, the proposal later appears either in a [`Write`](crate::Write), as an entry with
     /// this number, or in [`Outputs::rejected`](crate::Outputs::rejected).
@@ -60,7 +60,7 @@ pub enum Input {
     Applied(u64),
     /// The result of a [`Fetch`](crate::Fetch) for the given replica: consecutive entries starting
     /// at the first requested index, or none if the read failed.
-    Fetched(ReplicaId, Vec<Entry>),
+    Fetched(MemberId, Vec<Entry>),
     /// Changes the timeouts of this replica only. The input is ignored if [`Timing::check`] rejects
     /// the new timeouts. Tests use this input to run replicas with different timeouts. To change
     /// the timeouts of a whole cluster, use [`Change::SetTiming`].
@@ -78,11 +78,8 @@ pub enum Input {
     ApplyStalled(bool),
     /// Whether applying is paused by an error. The replica then behaves as with a full disk.
     ApplyPaused(bool),
-    /// This cluster is a duplicate of one with another cluster id, to which the given replica
-    /// belongs. Repeat the input until [`RaftEvent::Duplicate`](crate::RaftEvent::Duplicate).
-    FoundOriginal(ReplicaId),
     /// Transfers leadership to the given voter, or to the most up-to-date voter if none is given.
-    /// Has no effect unless this replica is the leader.
+    /// A follower forwards the request to its leader.
     TransferLeadership(Option<ReplicaId>),
 }
 
@@ -143,14 +140,11 @@ pub enum Change {
     SetPriority(ReplicaId, u32),
     /// Changes a member's metadata.
     SetMetadata(ReplicaId, String),
-    /// Binds a member to the id of its data directory, so that the cluster can detect if the
-    /// directory is later wiped or replaced.
-    Bind(ReplicaId, u64),
+    /// Gives a listed replica id to a new data directory. If the member already has one, the new
+    /// directory replaces it once it has caught up.
+    Claim(MemberId),
     /// Sets the timeouts of all replicas.
     SetTiming(Timing),
-    /// Demotes a member that has lost its data to a learner until it has caught up. The position is
-    /// that of the last entry remaining in the member's log.
-    Readmit(ReplicaId, LogId),
 }
 
 /// The state that a replica loads from storage at startup.

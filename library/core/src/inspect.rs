@@ -5,18 +5,17 @@ use alloc::vec;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
-use crate::eligibility::MemberStatus;
 use crate::estimator::Estimator;
 use crate::message::{Body, Message, VoteKind};
 use crate::raft::{Raft, ServerState};
 use crate::random::Random;
-use crate::{Config, InstanceId, LogId, Membership, Now, Outputs, ReplicaId, Role, State};
+use crate::{Config, LogId, MemberId, Membership, Now, Outputs, Role, SnapshotMeta, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
 pub struct Follower {
     /// The follower's id.
-    pub id: ReplicaId,
+    pub id: MemberId,
     /// The highest index known to be replicated on the follower.
     pub match_index: u64,
     /// The time at which `match_index` last advanced or the follower reconnected, on the monotonic
@@ -33,9 +32,10 @@ pub struct Follower {
 }
 
 impl Raft {
-    /// Returns whether a message is meant for another replica, cluster or instance.
+    /// Returns whether a message is meant for another cluster, replica or data directory.
     pub fn is_misdirected(&self, message: &Message) -> bool {
-        self.common.check_recipient(message).is_err()
+        let Config { cluster, id, .. } = self.common.config;
+        (message.cluster, message.to) != (cluster, id) || message.from == id
     }
 
     /// Returns the configuration, with the current timeouts.
@@ -44,7 +44,7 @@ impl Raft {
     }
 
     /// Wraps `body` in this replica's envelope, for a message that the caller sends by itself.
-    pub fn message(&self, to: ReplicaId, body: Body) -> Box<Message> {
+    pub fn message(&self, to: MemberId, body: Body) -> Box<Message> {
         self.common.message(self.common.term, to, body)
     }
 
@@ -71,7 +71,7 @@ impl Raft {
     }
 
     /// Returns the leader of the current term, if it is known.
-    pub fn leader(&self) -> Option<ReplicaId> {
+    pub fn leader(&self) -> Option<MemberId> {
         self.common.leader
     }
 
@@ -80,9 +80,28 @@ impl Raft {
         self.common.log.membership()
     }
 
-    /// Returns the cluster's instance id, once it is committed.
-    pub fn instance(&self) -> Option<InstanceId> {
-        self.common.instance()
+    /// Returns the committed membership, and a position that a new member must not vote below.
+    pub fn committed_membership(&self) -> SnapshotMeta {
+        let mut committed = self.common.log.base_at(self.common.committed);
+        // This replica may itself still lack the entries that were committed when it joined.
+        committed.position = committed
+            .position
+            .max(self.common.lost_up_to.unwrap_or_default());
+        committed
+    }
+
+    /// Returns whether the log lacks entries that were committed when this replica joined, or that
+    /// it has acknowledged.
+    pub fn lacks_entries(&self) -> bool {
+        self.common.lost_up_to > Some(self.common.log.last())
+    }
+
+    /// Returns whether this replica has a leader, and all entries that it knows to be committed.
+    pub fn is_caught_up(&self) -> bool {
+        let common = &self.common;
+        common.leader.is_some()
+            && !self.lacks_entries()
+            && common.committed >= common.follower.leader_committed
     }
 
     /// Returns the current membership if it is committed and no change is in progress.
@@ -97,11 +116,9 @@ impl Raft {
     pub fn is_committed_voter(&self) -> bool {
         let common = &self.common;
         let votes = |membership: &Membership| {
-            membership.member(common.config.id).is_some_and(|own| {
-                let is_unbound =
-                    own.directory_id.is_none() && common.status == MemberStatus::Member;
+            membership.members.iter().any(|own| {
                 [own.role, own.next_role] == [Some(Role::Voter); 2]
-                    && (is_unbound || common.is_bound_by(membership))
+                    && [own.member_id(), own.next_member_id()] == [common.config.id; 2]
             })
         };
         votes(common.log.membership_at(common.committed)) && votes(common.log.membership())
@@ -190,9 +207,6 @@ impl Raft {
         times.extend(&mut common.heartbeat_timer.0);
         times.extend(&mut common.disk.busy_since);
         times.extend(&mut common.no_step_down_before);
-        if let MemberStatus::Bootstrapping { until, .. } = &mut common.status {
-            times.push(until);
-        }
         if let ServerState::Candidate(candidate) = &mut self.state {
             (candidate.request.sent, candidate.request.estimate) = (0, 0);
         }
@@ -248,11 +262,11 @@ impl Raft {
                 let (matched, next) = (peer.match_index, peer.next_index);
                 assert!(
                     matched < next,
-                    "match index {matched} >= next index {next} of {id}"
+                    "match index {matched} >= next index {next} of {id:?}"
                 );
                 assert!(
                     matched <= last,
-                    "match index {matched} of {id} > last {last}"
+                    "match index {matched} of {id:?} > last {last}"
                 );
             }
         }

@@ -13,13 +13,13 @@ use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::voter_change::Probe;
-use crate::{Entry, EntryKind, LogId, Proposal, ReplicaId, StepDown};
+use crate::{Entry, EntryKind, LogId, MemberId, Message, Proposal, StepDown};
 
 /// Volatile state on leaders (Raft Figure 2).
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Leader {
     /// The replication progress of each other member.
-    pub(crate) progress: BTreeMap<ReplicaId, Progress>,
+    pub(crate) progress: BTreeMap<MemberId, Progress>,
     /// The index of the first entry of this term.
     pub(crate) term_start: u64,
     /// The total size of all uncommitted entries.
@@ -29,7 +29,7 @@ pub(crate) struct Leader {
     /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
     /// The replica to which the leader most recently sent TimeoutNow in this term.
-    pub(crate) last_transferee: Option<ReplicaId>,
+    pub(crate) last_transferee: Option<MemberId>,
     /// Set while the leader's own disk lags behind the commit index.
     pub(crate) disk_lag: Option<DiskLag>,
     /// The time at which the commit index last advanced or the log was last fully committed.
@@ -40,7 +40,7 @@ pub(crate) struct Leader {
     /// The earliest time for a leadership transfer to a voter with a higher priority.
     pub(crate) no_priority_transfer_before: u64,
     /// The probes of requested changes, by their new voters.
-    pub(crate) probes: BTreeMap<Vec<ReplicaId>, Probe>,
+    pub(crate) probes: BTreeMap<Vec<MemberId>, Probe>,
     /// Whether large entries from an earlier leader have arrived in this term.
     pub(crate) has_seen_late_entries: bool,
 }
@@ -55,13 +55,13 @@ pub(crate) struct DiskLag {
 
 impl Leader {
     /// Starts the term with a no-op entry, because entries from earlier terms can only be committed
-    /// together with an entry from the current term (Raft §8). The first leader of a cluster
-    /// appends the instance id instead.
+    /// together with an entry from the current term (Raft §8). The first leader repeats the
+    /// first membership instead, so that members that join later find it in the log.
     pub(crate) fn new(common: &mut Common) -> Self {
         let (now, last) = (common.now.monotonic, common.log.last().index);
-        let members = common.log.membership().members.iter();
-        let peers = members.filter(|member| member.id != common.config.id);
-        let progress = peers.map(|peer| (peer.id, Progress::new(last, now)));
+        let peers = common.log.membership().ids();
+        let peers = peers.filter(|id| *id != common.config.id);
+        let progress = peers.map(|id| (id, Progress::new(last, now)));
         let mut leader = Self {
             progress: progress.collect(),
             term_start: last + 1,
@@ -71,10 +71,11 @@ impl Leader {
             no_priority_transfer_before: now + common.priority_transfer_interval(),
             ..Self::default()
         };
-        if common.latest_instance().is_some() {
+        if common.log.membership().version > 1 {
             leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
         } else {
-            leader.append_first_membership(common);
+            let first = common.log.membership().next_version();
+            leader.append_membership(common, 0, &first);
         }
         // Once this entry is committed, a follower can determine the outcome of the proposals that
         // it sent to earlier leaders: any such proposal that is not in the log has been lost.
@@ -100,19 +101,23 @@ impl Leader {
     }
 
     /// Handles a message from the current term.
-    pub(crate) fn handle(&mut self, common: &mut Common, from: ReplicaId, body: Body) {
-        match body {
+    pub(crate) fn handle(&mut self, common: &mut Common, message: Message) {
+        let Message { from, process, .. } = message;
+        match message.body {
             Body::AppendEntriesReply(reply) => {
                 self.handle_append_entries_reply(common, from, reply);
             }
             Body::InstallSnapshotReply(reply) => self.handle_snapshot_reply(common, from, reply),
-            Body::Forward(forward) => self.handle_forward(common, from, forward),
+            Body::Forward(forward) => self.handle_forward(common, from, process, forward),
             Body::ReadIndex(number) => self.handle_read_index(common, from, number),
             Body::Query(number, query) if self.progress.contains_key(&from) => {
                 common.queue_query(from, number, query);
             }
-            Body::Query(..) => {}
-            // `rollback.rs` handles a second leader, and the leader never needs a snapshot.
+            Body::Transfer(to) if self.progress.contains_key(&from) => {
+                self.transfer_leadership(common, to);
+            }
+            Body::Query(..) | Body::Transfer(_) => {}
+            // Only followers handle these.
             Body::AppendEntries(_) | Body::Heartbeat(_) => {}
             Body::TimeoutNow | Body::InstallSnapshot(_) | Body::BeginLogAfter(_) => {}
             Body::Stopped => {}
@@ -120,9 +125,8 @@ impl Leader {
             Body::RequestVoteReply(_) | Body::ForwardRejected(..) => {}
             Body::ReadIndexReply { .. } | Body::Answer(..) => {}
             // `raft.rs` handles these in any term.
-            Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
-            Body::Ping(_) | Body::Pong(..) => {}
+            Body::RequestVote(_) | Body::Removed { .. } => {}
+            Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {}
         }
     }
 
@@ -134,7 +138,7 @@ impl Leader {
         if self.transfer.is_none() {
             // Resume any membership change that was postponed during a failed leadership transfer.
             self.continue_change(common);
-            self.bind_and_promote_members(common);
+            self.promote_members(common);
         }
         self.transfer_to_higher_priority(common);
         self.last_at_heartbeat = common.log.last().index;
@@ -272,7 +276,7 @@ impl Leader {
     /// Returns the time at which an ineligible leader started waiting for its disk to read the
     /// entries that a successor needs. Returns the current time if the leader is not waiting.
     fn successor_waits_since(&self, common: &Common) -> u64 {
-        let waits = |id: ReplicaId, peer: &Progress| {
+        let waits = |id: MemberId, peer: &Progress| {
             peer.could_take_over(common, id)
                 && peer.fetching == peer.next_index
                 && !common.is_eligible_to_lead()
@@ -287,6 +291,6 @@ impl Leader {
     fn has_left(&self, common: &Common) -> bool {
         let is_committed = common.log.membership_index() <= common.committed;
         let has_tried_transfer = self.last_transferee.is_some();
-        is_committed && has_tried_transfer && !common.log.membership().is_voter(common.config.id)
+        is_committed && has_tried_transfer && !common.log.membership().votes(common.config.id)
     }
 }

@@ -16,7 +16,8 @@
 //! 5. `proposals.rs` and `reads.rs`: client requests.
 //! 6. `snapshot.rs`, `membership.rs`, `voter_change.rs`, `transfer.rs` and `witness.rs`: the
 //!    extensions.
-//! 7. `eligibility/`: identity, bootstrap, removal and data loss.
+//! 7. `replacement.rs`, `removal.rs`, `lost_entries.rs` and `divergence.rs`: lost disks and former
+//!    members.
 //!
 //! Comments cite the paper as "Raft", and Diego Ongaro's
 //! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
@@ -33,14 +34,16 @@ mod chunks;
 mod codec;
 mod config;
 mod disk;
+mod divergence;
 mod election;
-mod eligibility;
 mod estimator;
 mod follower;
 mod input;
 mod inspect;
+pub mod join;
 mod leader;
 mod log;
+mod lost_entries;
 mod membership;
 pub mod message;
 mod outbox;
@@ -52,6 +55,8 @@ mod quorum;
 mod raft;
 mod random;
 mod reads;
+mod removal;
+mod replacement;
 mod replication;
 mod snapshot;
 mod snapshot_meta;
@@ -66,7 +71,6 @@ pub use backoff::Backoff;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError};
 pub use config::{Config, ConfigError, Leases, Timing};
-pub use eligibility::{DEMOTION_SILENCE, InstanceId};
 pub use input::*;
 pub use inspect::Follower;
 pub use log::term_at;

@@ -163,15 +163,6 @@ impl Log {
             .map(|(_, membership)| membership)
     }
 
-    /// Returns the first index at which the membership is known. A replica that joined after
-    /// bootstrap does not have the initial membership, so on such a replica the result is the index
-    /// of the first membership entry in the log.
-    pub(crate) fn members_known_from(&self) -> u64 {
-        let mut memberships = self.memberships.iter();
-        let first = memberships.find(|(_, membership)| !membership.members.is_empty());
-        first.map_or(u64::MAX, |(index, _)| *index)
-    }
-
     /// Returns the metadata for a snapshot at `index`.
     pub(crate) fn base_at(&self, index: u64) -> SnapshotMeta {
         let mut base = SnapshotMeta {

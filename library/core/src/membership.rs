@@ -17,11 +17,11 @@ use alloc::vec::Vec;
 
 use crate::leader::Leader;
 use crate::progress::Progress;
-use crate::raft::Common;
+use crate::raft::{Common, Raft, ServerState};
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Change, ChangeError, Codec, Entry, EntryKind, Member, Membership, Proposal, Rejection,
-    ReplicaId, Role,
+    Change, ChangeError, Codec, Entry, EntryKind, Member, MemberId, Membership, Now, Proposal,
+    Rejection, ReplicaId, Role,
 };
 
 impl Membership {
@@ -32,9 +32,7 @@ impl Membership {
         Self {
             version: 1,
             members,
-            timing: None,
-            instance: None,
-            token_hash: None,
+            ..Self::default()
         }
     }
 
@@ -54,11 +52,39 @@ impl Membership {
         self.members.iter().filter(votes).map(|member| member.id)
     }
 
+    /// Returns the ids of all data directories that receive the log.
+    #[doc(hidden)]
+    pub fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().flat_map(Member::directories)
+    }
+
+    /// Returns whether this data directory receives the log.
+    pub fn contains(&self, id: MemberId) -> bool {
+        self.ids().any(|other| other == id)
+    }
+
+    /// Returns the data directories that vote before or after the change in progress.
+    #[doc(hidden)]
+    pub fn voting_ids(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().flat_map(|member| {
+            let old = (member.role == Some(Role::Voter)).then(|| member.member_id());
+            let new = (member.next_role == Some(Role::Voter)).then(|| member.next_member_id());
+            old.into_iter().chain(new.filter(|new| Some(*new) != old))
+        })
+    }
+
+    /// Returns whether this data directory votes before or after the change in progress.
+    #[doc(hidden)]
+    pub fn votes(&self, id: MemberId) -> bool {
+        self.voting_ids().any(|voter| voter == id)
+    }
+
     /// Returns whether this is a joint configuration, in which decisions need majorities of both
     /// the old and the new voters.
     pub fn is_joint(&self) -> bool {
-        let changes_role = |member: &Member| member.role != member.next_role;
-        self.members.iter().any(changes_role)
+        self.members.iter().any(|member| {
+            member.role != member.next_role || member.member_id() != member.next_member_id()
+        })
     }
 
     /// Returns the membership that results from `changes`. It is a joint configuration if the set
@@ -79,15 +105,21 @@ impl Membership {
         joint.check_addresses(changes)?;
         joint.members.sort_by_key(|member| member.id);
         let stable = joint.clone().with_next_roles();
-        if !stable.voters().any(|id| stable.may_lead(id)) {
+        if !stable.voting_ids().any(|id| stable.may_lead(id)) {
             return Err(ChangeError::NoVoters);
         }
         let mut witnesses = joint.members.iter().filter(|member| member.witness);
         if let Some(witness) = witnesses.find(|witness| witness.priority > 0) {
             return Err(ChangeError::Witness(witness.id));
         }
-        let has_same_voters = stable.voters().eq(self.voters());
-        Ok(if has_same_voters { stable } else { joint })
+        Ok(self.step_toward(joint))
+    }
+
+    /// Returns `joint`, or its result if the voters do not change.
+    pub(crate) fn step_toward(&self, joint: Self) -> Self {
+        let stable = joint.clone().with_next_roles();
+        let has_same_voters = stable.voting_ids().eq(self.voting_ids());
+        if has_same_voters { stable } else { joint }
     }
 
     fn change(&mut self, change: &Change) -> Result<(), ChangeError> {
@@ -105,19 +137,10 @@ impl Membership {
             }
             Change::SetPriority(id, priority) => self.member_mut(*id)?.priority = *priority,
             Change::SetMetadata(id, data) => self.member_mut(*id)?.metadata.clone_from(data),
-            Change::Bind(id, directory_id) => {
-                self.member_mut(*id)?.directory_id = Some(*directory_id);
-            }
+            Change::Claim(id) => self.member_mut(id.replica)?.claim(id.directory_id),
             Change::SetTiming(timing) => {
                 timing.check().map_err(|_| ChangeError::Timing(*timing))?;
                 self.timing = Some(*timing);
-            }
-            Change::Readmit(id, _) => {
-                let member = self.member_mut(*id)?;
-                if member.next_role == Some(Role::Voter) {
-                    member.next_role = Some(Role::Learner);
-                    member.promote_when_caught_up = true;
-                }
             }
         }
         Ok(())
@@ -141,15 +164,17 @@ impl Membership {
     }
 
     /// Checks for duplicate addresses. This runs after all changes are applied, so that two members
-    /// can swap addresses.
+    /// can swap addresses. A new member may use the address of the member that it replaces.
     fn check_addresses(&self, changes: &[Change]) -> Result<(), ChangeError> {
         for change in changes {
-            let (id, address) = match change {
-                Change::Add(member) => (member.id, &member.address),
-                Change::SetAddress(id, address) => (*id, address),
+            let (id, replaced, address) = match change {
+                Change::Add(member) => (member.id, member.replaces, &member.address),
+                Change::SetAddress(id, address) => (*id, None, address),
                 _ => continue,
             };
-            let mut others = self.members.iter().filter(|member| member.id != id);
+            let mut others = self.members.iter().filter(|other| {
+                other.id != id && Some(other.id) != replaced && other.next_role.is_some()
+            });
             if let Some(other) = others.find(|other| other.address == *address) {
                 return Err(ChangeError::AddressInUse(address.clone(), other.id));
             }
@@ -188,6 +213,9 @@ impl Membership {
         let ids: Vec<ReplicaId> = self.members.iter().map(|member| member.id).collect();
         for member in &mut self.members {
             member.role = member.next_role;
+            if let Some(new) = member.replacement.take_if(|new| new.is_promoted) {
+                member.directory_id = Some(new.directory_id);
+            }
             // Clear references to removed members, because a new member may later reuse the same
             // id.
             member.replaces.take_if(|replaced| !ids.contains(replaced));
@@ -195,7 +223,7 @@ impl Membership {
         self
     }
 
-    fn next_version(&self) -> Self {
+    pub(crate) fn next_version(&self) -> Self {
         let mut next = self.clone();
         next.version += 1;
         next
@@ -210,12 +238,31 @@ impl Membership {
     }
 }
 
+impl Raft {
+    /// Starts a membership change whose outcome no caller waits for, such as the addition of a
+    /// joining replica. Unlike a proposal, it is accepted by a leader that is not eligible to lead.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this replica is not the leader, or if the change is invalid or must be retried.
+    pub fn change_membership(&mut self, now: Now, change: Change) -> Result<(), Rejection> {
+        self.observe_time(now);
+        match &mut self.state {
+            ServerState::Leader(leader) if leader.transfer.is_none() => {
+                leader.change_membership(&mut self.common, 0, &[change])
+            }
+            ServerState::Leader(_) => Err(Rejection::Transferring),
+            _ => Err(Rejection::NoLeader),
+        }
+    }
+}
+
 impl Leader {
     // ANCHOR: may_change_membership
     /// Returns whether the previous membership change and at least one entry from the leader's own
     /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
     /// single-server membership changes", raft-dev, 2015.
-    fn may_change_membership(&self, common: &Common) -> bool {
+    pub(crate) fn may_change_membership(&self, common: &Common) -> bool {
         common.committed >= self.term_start.max(common.log.membership_index())
     }
     // ANCHOR_END: may_change_membership
@@ -232,61 +279,48 @@ impl Leader {
         }
         let next = common.log.membership().with_changes(changes);
         let next = next.map_err(Rejection::Change)?;
-        for change in changes {
-            if let Change::Readmit(id, last) = change {
-                let check = self.check_demotion(common, *id, *last);
-                check.map_err(Rejection::Change)?;
-            }
-        }
+        let checked = self.check_claims(common, changes);
+        checked
+            .and_then(|()| self.begin_change(common, number, &next))
+            .map_err(Rejection::Change)
+    }
+
+    /// Appends `next`, provided that its voters can commit.
+    pub(crate) fn begin_change(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        next: &Membership,
+    ) -> Result<(), ChangeError> {
         if next.is_joint() {
-            let check = self.admit_voters(common, &next.leave_joint());
-            check.map_err(Rejection::Change)?;
+            self.admit_voters(common, &next.leave_joint())?;
         }
-        self.append_membership(common, number, &next);
+        self.append_membership(common, number, next);
         Ok(())
     }
 
     /// Returns whether the member is in contact and has persisted all entries up to `index`.
-    pub(crate) fn has_caught_up(&self, common: &Common, id: ReplicaId, index: u64) -> bool {
+    pub(crate) fn has_caught_up(&self, common: &Common, id: MemberId, index: u64) -> bool {
         let peer = self.progress.get(&id);
         id == common.config.id || peer.is_some_and(|peer| peer.has_caught_up(common, index))
     }
 
-    /// Appends a new cluster's first membership, which has an instance id and binds the data
-    /// directories that are known from the election. The voters do not change.
-    pub(crate) fn append_first_membership(&mut self, common: &mut Common) {
-        let mut first = common.log.membership().next_version();
-        first.instance = Some(common.generate_instance());
-        first.token_hash = first.token_hash.or(common.config.token_hash);
-        for member in &mut first.members {
-            member.directory_id = member.directory_id.or(common.directory_id_of(member.id));
-        }
-        self.append_membership(common, 0, &first);
-    }
-
     /// Appends a membership to the log, where it takes effect immediately.
-    fn append_membership(&mut self, common: &mut Common, number: u64, next: &Membership) {
+    pub(crate) fn append_membership(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        next: &Membership,
+    ) {
         let (last, now) = (common.log.last().index, common.now.monotonic);
-        for member in &next.members {
-            let is_other = common
-                .directory_id_of(member.id)
-                .is_some_and(|directory_id| !member.matches_directory(directory_id));
-            if let Some(progress) = self.progress.get_mut(&member.id).filter(|_| is_other) {
-                // Reset the replication progress, because it refers to the member's old data
-                // directory.
-                *progress = Progress::new(last, progress.confirmed_at);
-            }
-        }
         let payload = next.to_bytes();
         let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
         self.append(common, number, proposal);
-        for member in &next.members {
-            if member.id != common.config.id {
-                let progress = self.progress.entry(member.id);
-                progress.or_insert_with(|| Progress::new(last, now));
-            }
+        for id in next.ids().filter(|id| *id != common.config.id) {
+            let progress = self.progress.entry(id);
+            progress.or_insert_with(|| Progress::new(last, now));
         }
-        self.progress.retain(|id, _| next.member(*id).is_some());
+        self.progress.retain(|id, _| next.contains(*id));
         // With fewer voters, more entries and reads may now have a quorum.
         self.commit(common);
         self.confirm_reads(common);
@@ -308,23 +342,12 @@ impl Leader {
     }
     // ANCHOR_END: continue_change
 
-    /// Binds each member to its data directory once the directory id is known, and promotes a
-    /// learner that has caught up. This method runs at every heartbeat, so a rejected change is
-    /// retried at the next heartbeat.
-    pub(crate) fn bind_and_promote_members(&mut self, common: &mut Common) {
-        let bindings = self.bindings(common);
-        // A rejected promotion must not block other promotions or the bindings.
-        let promotions = self.promotions(common).into_iter().chain([Vec::new()]);
-        let changes = promotions.map(|promotion| [&bindings[..], &promotion].concat());
-        let mut changes = changes.filter(|changes| !changes.is_empty());
-        changes.any(|changes| self.change_membership(common, 0, &changes).is_ok());
-    }
-
-    fn bindings(&self, common: &Common) -> Vec<Change> {
-        let members = common.log.membership().members.iter();
-        let unbound = members.filter(|member| member.directory_id.is_none());
-        let bind = |id| Some(Change::Bind(id, common.directory_id_of(id)?));
-        unbound.filter_map(|member| bind(member.id)).collect()
+    /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
+    /// so a rejected change is retried at the next one. It must not block the other changes.
+    pub(crate) fn promote_members(&mut self, common: &mut Common) {
+        self.end_replacement(common);
+        let mut promotions = self.promotions(common).into_iter();
+        promotions.any(|changes| self.change_membership(common, 0, &changes).is_ok());
     }
 
     /// Returns the promotion changes for each learner that is awaiting promotion and has replicated
@@ -333,7 +356,7 @@ impl Leader {
         let membership = common.log.membership();
         let waiting = membership.members.iter().filter(|member| {
             member.promote_when_caught_up
-                && self.has_caught_up(common, member.id, self.last_at_heartbeat)
+                && self.has_caught_up(common, member.member_id(), self.last_at_heartbeat)
         });
         waiting
             .map(|learner| membership.promotion(learner.id))
@@ -359,17 +382,10 @@ impl Common {
     /// not when it is committed (Raft §6).
     pub(crate) fn append_if_membership(&mut self, entry: &Entry) {
         if let Some(membership) = entry.membership() {
-            self.enter_membership(&membership);
             self.log.append_membership(entry.position.index, membership);
         }
     }
     // ANCHOR_END: append_if_membership
-
-    /// Updates this replica's state for a membership that takes effect.
-    pub(crate) fn enter_membership(&mut self, membership: &Membership) {
-        self.check_witness(membership);
-        self.update_peers(membership);
-    }
 }
 
 impl Entry {

@@ -8,34 +8,24 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::join::{JoinReply, JoinRequest};
 use crate::{
-    Entry, InstanceId, LogId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum,
-    codec_struct,
+    Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum, codec_struct,
 };
 
 /// A message from one replica to another.
 ///
-/// The envelope identifies the replicas, their data directories and the sender's incarnation, so
-/// that stale or misdirected messages can be detected.
+/// A replica ignores messages for another cluster, replica or data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
     /// The cluster that both replicas belong to.
     pub cluster: u64,
-    /// The sender's committed instance id, if it has one.
-    pub instance: Option<InstanceId>,
     /// The sender.
-    pub from: ReplicaId,
+    pub from: MemberId,
     /// The recipient.
-    pub to: ReplicaId,
-    /// The id of the sender's data directory.
-    pub from_directory_id: u64,
-    /// The version of the sender's latest membership if that membership binds the sender to its
-    /// current data directory, and zero otherwise.
-    pub bound_in: u64,
-    /// The id of the recipient's data directory, if the sender knows it.
-    pub to_directory_id: Option<u64>,
-    /// The sender's incarnation number; see [`Config::incarnation`](crate::Config::incarnation).
-    pub incarnation: u64,
+    pub to: MemberId,
+    /// The sender's [process id](crate::Config::process).
+    pub process: u64,
     /// The sender's term.
     pub term: u64,
     /// The request or reply.
@@ -95,34 +85,25 @@ pub enum Body {
     Answer(u64, Option<Bytes>),
     /// Transfers leadership to the recipient, which starts an election immediately (thesis §3.10).
     TimeoutNow,
-    /// Notifies the recipient that it was removed from the cluster. The value is the version of the
-    /// committed membership that excludes the recipient.
-    Removed(u64),
-    /// Notifies the recipient that its id is bound to another data directory. The value is the
-    /// version of the committed membership that contains the binding.
-    Replaced(u64),
-    /// Reports the highest incarnation number that the sender has seen from the recipient. The
-    /// sender ignores messages with a lower incarnation number.
-    LaterIncarnation(u64),
-    /// A request for re-admission. The sender has lost its data and requests that its id be bound
-    /// to its new data directory instead of the old one.
-    Readmit {
-        /// The id of the old data directory.
-        of: u64,
-        /// The sender's last entry.
-        last: LogId,
+    /// A follower's request to transfer leadership to the given voter, or to any.
+    Transfer(Option<ReplicaId>),
+    /// Notifies the recipient that the sender's committed membership excludes it.
+    Removed {
+        /// The sender's last committed entry.
+        committed: LogId,
+        /// Whether the recipient's replica id now belongs to another data directory.
+        is_replaced: bool,
     },
-    /// Allows a witness whose disk is full to drop its entries up to this index. The entries are
-    /// committed and durable on the sender, and the member that lacks them has lost its data.
-    ReleaseEntries(u64),
-    /// Notifies the recipient that its cluster is a duplicate of the given replica's cluster.
-    Duplicate(ReplicaId),
     /// Notifies the recipient that its leader has stopped, for example to repair its data.
     Stopped,
     /// Checks which replica listens at an address. The engine handles it instead of the algorithm.
     Ping(Box<Ping>),
     /// The reply to [`Body::Ping`], and the addresses of the members that the sender was missing.
-    Pong(Box<Ping>, Vec<(ReplicaId, String)>),
+    Pong(Box<Ping>, Vec<(MemberId, String)>),
+    /// The request of a replica that has no cluster yet. The algorithm ignores it.
+    Join(Box<JoinRequest>),
+    /// The reply to [`Body::Join`].
+    JoinReply(Box<JoinReply>),
 }
 
 /// A request that any replica answers, even one of another cluster.
@@ -133,12 +114,16 @@ pub struct Ping {
     /// The address that is being checked.
     pub target: String,
     /// The members that the sender cannot reach.
-    pub missing: Vec<ReplicaId>,
+    pub missing: Vec<MemberId>,
+    /// Whether the sender has a leader and all entries that it knows to be committed.
+    pub is_caught_up: bool,
+    /// The [settings](crate::Membership::settings_hash) of the sender's cluster, if it is the leader.
+    pub settings_hash: Option<u64>,
 }
 
 impl Ping {
     fn bytes(&self) -> usize {
-        self.source.len() + self.target.len() + 8 * self.missing.len()
+        self.source.len() + self.target.len() + 16 * self.missing.len()
     }
 }
 
@@ -331,21 +316,11 @@ pub enum SnapshotOutcome {
 /// A proposal that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forward {
-    /// Identifies the sender's process. Unlike [`Message::incarnation`], it never changes while the
-    /// process runs.
-    pub process: u64,
     /// The proposal number. The leader accepts only increasing numbers, so no proposal is appended
     /// twice.
     pub number: u64,
     /// The proposal.
     pub proposal: Proposal,
-}
-
-impl RequestVoteReply {
-    /// Returns whether this reply grants a vote, as opposed to a pre-vote.
-    pub(crate) fn is_vote(&self) -> bool {
-        self.granted && self.kind != VoteKind::PreVote
-    }
 }
 
 impl InstallSnapshot {
@@ -384,9 +359,11 @@ impl Message {
             Body::Query(_, text) | Body::Answer(_, Some(text)) => text.len(),
             Body::InstallSnapshot(chunk) => chunk.data.len() + chunk.base.bytes(),
             Body::BeginLogAfter(base) => base.bytes(),
+            Body::Join(request) => request.bytes(),
+            Body::JoinReply(reply) => reply.bytes(),
             Body::Ping(ping) => ping.bytes(),
             Body::Pong(ping, found) => {
-                ping.bytes() + found.iter().map(|(_, at)| 12 + at.len()).sum::<usize>()
+                ping.bytes() + found.iter().map(|(_, at)| 20 + at.len()).sum::<usize>()
             }
             _ => 0,
         };
@@ -397,13 +374,11 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 8;
+    pub const VERSION: u8 = 9;
 }
 
 codec_struct! {
-    Message after Self::VERSION {
-        cluster, instance, from, to, from_directory_id, bound_in, to_directory_id, incarnation, term, body
-    }
+    Message after Self::VERSION { cluster, from, to, process, term, body }
     Stamp { number, sent, round, estimate }
     RequestVote { number, sent, estimate, kind, last }
     RequestVoteReply { number, sent, kind, granted }
@@ -412,8 +387,8 @@ codec_struct! {
     AppendEntriesReply { stamp, promise, is_eligible_to_lead, applied, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
-    Forward { process, number, proposal }
-    Ping { source, target, missing }
+    Forward { number, proposal }
+    Ping { source, target, missing, is_caught_up, settings_hash }
 }
 
 codec_enum! {
@@ -425,9 +400,9 @@ codec_enum! {
         RequestVote(request) = 1, RequestVoteReply(reply) = 2, AppendEntries(append) = 3, AppendEntriesReply(reply) = 4,
         InstallSnapshot(chunk) = 5, InstallSnapshotReply(reply) = 6, Forward(forward) = 7,
         ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
-        TimeoutNow = 11, Removed(version) = 12, Heartbeat(heartbeat) = 13,
-        BeginLogAfter(base) = 14, Replaced(version) = 15, LaterIncarnation(incarnation) = 16, Query(number, query) = 17,
-        Answer(number, answer) = 18, Readmit { of, last } = 19, ReleaseEntries(index) = 20, Duplicate(peer) = 21,
-        Stopped = 22, Ping(ping) = 23, Pong(ping, found) = 24,
+        TimeoutNow = 11, Removed { committed, is_replaced } = 12, Heartbeat(heartbeat) = 13,
+        BeginLogAfter(base) = 14, Transfer(to) = 15, Stopped = 16, Query(number, query) = 17,
+        Answer(number, answer) = 18, Ping(ping) = 19, Pong(ping, found) = 20, Join(request) = 21,
+        JoinReply(reply) = 22,
     }
 }

@@ -6,24 +6,23 @@ use core::mem::discriminant;
 
 use crate::message::Body;
 use crate::raft::Common;
-use crate::{Message, ReplicaId};
+use crate::{MemberId, Message};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
     /// Messages that cannot be sent until a write is durable, each with the number of that write.
     /// Invariant: ordered by write number.
     waiting: Vec<(u64, Box<Message>)>,
-    /// The most recent request number. The counter starts at the incarnation number, which is
-    /// normally the startup time in nanoseconds. Numbers are therefore never reused after a
-    /// restart, unless the replica sent more than a billion requests per second before the restart.
+    /// The most recent request number. It starts at a random value, so that replies to an earlier
+    /// process do not match.
     pub(crate) last_number: u64,
 }
 
 impl Outbox {
-    pub(crate) fn new(incarnation: u64) -> Self {
+    pub(crate) fn new(last_number: u64) -> Self {
         Self {
             waiting: Vec::new(),
-            last_number: incarnation,
+            last_number,
         }
     }
 
@@ -36,13 +35,13 @@ impl Outbox {
 }
 
 impl Common {
-    pub(crate) fn send(&mut self, to: ReplicaId, body: Body) {
+    pub(crate) fn send(&mut self, to: MemberId, body: Body) {
         self.send_in_term(self.term, to, body);
     }
 
     /// Sends a message with the given term. Only pre-vote replies use a term other than the current
     /// one.
-    pub(crate) fn send_in_term(&mut self, term: u64, to: ReplicaId, body: Body) {
+    pub(crate) fn send_in_term(&mut self, term: u64, to: MemberId, body: Body) {
         let message = self.message(term, to, body);
         self.out.messages.push(message);
     }
@@ -52,7 +51,7 @@ impl Common {
     ///
     /// Only the latest message of each kind is kept per peer, so that the queue stays bounded while
     /// the disk is stalled.
-    pub(crate) fn send_once_durable(&mut self, to: ReplicaId, body: Body) {
+    pub(crate) fn send_once_durable(&mut self, to: MemberId, body: Body) {
         let message = self.message(self.term, to, body);
         if self.disk.is_hard_state_durable() {
             self.out.messages.push(message);
@@ -75,31 +74,13 @@ impl Common {
         self.out.messages.extend(current);
     }
 
-    /// Sends a message to a specific data directory, which may differ from the one that the member
-    /// is bound to.
-    pub(crate) fn send_to_directory(&mut self, to: ReplicaId, directory_id: u64, body: Body) {
-        let mut message = self.message(self.term, to, body);
-        message.to_directory_id = Some(directory_id);
-        self.out.messages.push(message);
-    }
-
     /// Wraps `body` in an envelope.
-    pub(crate) fn message(&self, term: u64, to: ReplicaId, body: Body) -> Box<Message> {
-        // Only the directory that has the vote may count it, even if it is not a known member.
-        let grants_vote = matches!(&body, Body::RequestVoteReply(reply) if reply.is_vote());
-        let voted_for = self
-            .vote
-            .filter(|_| grants_vote)
-            .map(|vote| vote.directory_id);
+    pub(crate) fn message(&self, term: u64, to: MemberId, body: Body) -> Box<Message> {
         Box::new(Message {
             cluster: self.config.cluster,
-            instance: self.instance(),
             from: self.config.id,
             to,
-            from_directory_id: self.config.directory_id,
-            bound_in: self.bound_in(),
-            to_directory_id: voted_for.or(self.directory_id_of(to)),
-            incarnation: self.config.incarnation,
+            process: self.config.process,
             term,
             body,
         })

@@ -9,7 +9,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
-use crate::{Entry, HardState, LeaderQuery, LogId, Message, ReplicaId, SnapshotMeta, Timing};
+use crate::{
+    Entry, HardState, LeaderQuery, LogId, MemberId, Message, ReplicaId, SnapshotMeta, Timing,
+};
 
 /// The work that the caller must perform, as returned by [`Raft::outputs`](crate::Raft::outputs).
 ///
@@ -49,10 +51,10 @@ pub struct Outputs {
     pub fetch: Vec<Fetch>,
     /// Snapshot chunks for this follower, each with its sender. Store and acknowledge them, and
     /// report the complete snapshot with [`Input::SnapshotStored`](crate::Input::SnapshotStored).
-    pub chunks: Vec<(ReplicaId, Box<InstallSnapshot>)>,
+    pub chunks: Vec<(MemberId, Box<InstallSnapshot>)>,
     /// Followers' replies to snapshot chunks. [`Raft::followers`](crate::Raft::followers) reports
     /// which followers need a snapshot.
-    pub snapshot_replies: Vec<(ReplicaId, InstallSnapshotReply)>,
+    pub snapshot_replies: Vec<(MemberId, InstallSnapshotReply)>,
     /// Events for logging and monitoring.
     pub events: Vec<RaftEvent>,
 }
@@ -65,7 +67,8 @@ pub struct Write {
     /// The new hard state.
     pub hard_state: HardState,
     /// New snapshot metadata. If the log contains the snapshot's last entry, the entries after it
-    /// are retained. Otherwise, the entire log is discarded.
+    /// are retained, as they are if the position equals that of the previous metadata. Otherwise,
+    /// the entire log is discarded.
     pub base: Option<Box<SnapshotMeta>>,
     /// Consecutive new entries. They replace all existing entries at or after the index of the
     /// first new entry.
@@ -104,7 +107,7 @@ impl Apply {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Fetch {
     /// The replica that needs the entries.
-    pub to: ReplicaId,
+    pub to: MemberId,
     /// The first index.
     pub first: u64,
     /// The last index.
@@ -172,12 +175,8 @@ pub enum ChangeError {
     Timing(Timing),
     /// The member is a witness, which cannot have a leadership priority.
     Witness(ReplicaId),
-    /// The member cannot be re-admitted because it may still be running. Either it has responded
-    /// within the last ten election timeouts, or the leader was elected too recently to rule out
-    /// such a response.
+    /// The member's data directory cannot be replaced, because it is still in contact.
     StillActive(ReplicaId),
-    /// The member cannot be re-admitted, because its log is more up-to-date than the leader's.
-    NewerLog(ReplicaId),
     /// The list of changes cannot be decoded.
     Unreadable,
 }
@@ -217,21 +216,12 @@ pub enum RaftEvent {
     SteppedDown(StepDown),
     /// This replica was removed from the cluster, and its peers no longer respond to it.
     Removed,
-    /// The committed membership with this version binds this replica's id to another data
-    /// directory, which means that the replica's disk was wiped or replaced. The replica does not
-    /// vote or start elections until it is re-admitted or added again.
-    Replaced(u64),
+    /// This replica's id now belongs to another data directory.
+    Replaced,
     /// The leader's entry at this position conflicts with a locally committed entry. The replica
     /// must stop, because it may hold the last copy of committed entries. By the time this event is
     /// emitted, the replica has recorded the divergence on disk.
     ClusterLostEntries(LogId),
-    /// Another leader of this replica's term has a newer membership, so the data directory is an
-    /// outdated copy. The replica has recorded that on disk, and must stop.
-    RolledBack,
-    /// A peer reported a higher incarnation number for this replica, so the replica has increased
-    /// its incarnation number. Either the system clock went backward, or a second process is
-    /// running on a copy of the data directory.
-    StaleIncarnation,
     /// The leader has found the index up to which this follower's log matches the leader's log. The
     /// event is emitted once each time the follower starts or a leader is elected.
     FollowerMatched(ReplicaId),
@@ -239,12 +229,6 @@ pub enum RaftEvent {
     /// position is that of the last lost entry. The leader resends the entries. Until the member
     /// has received them again, it does not vote for candidates that lack them.
     LostEntries(ReplicaId, LogId),
-    /// The membership and [`Config::witness`](crate::Config::witness) disagree on whether this
-    /// replica is a witness. The replica must stop.
-    WitnessMismatch,
-    /// This replica belongs to a duplicate of an existing cluster, of which the given replica
-    /// is a member. It must stop, because clients would otherwise see two different states.
-    Duplicate(ReplicaId),
     /// A message from the given replica was ignored.
     Ignored(ReplicaId, IgnoreReason),
 }
@@ -275,9 +259,6 @@ pub enum VoteRejection {
     StaleTerm,
     /// This replica has voted for another candidate in this term.
     Voted(ReplicaId),
-    /// This replica is currently not allowed to vote, because its id may be bound to another data
-    /// directory.
-    MayNotVote,
 }
 
 /// The reason why a leader stepped down.
@@ -299,27 +280,14 @@ pub enum StepDown {
     NoProgress,
     /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,
-    /// The given replica leads the same term, so some member has lost its vote.
-    RivalLeader(ReplicaId),
 }
 
 /// The reason why a message was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IgnoreReason {
-    /// The message is addressed to another cluster or replica.
+    /// The message is addressed to another cluster, replica or data directory.
     RecipientMismatch,
-    /// The sender's data directory is not the one that the member is bound to.
-    SenderDirectoryId,
-    /// The message is addressed to this replica's id, but to another data directory.
-    RecipientDirectoryId,
-    /// The message was sent before the sender's last restart, or by a second process running on a
-    /// copy of its data directory.
-    StaleIncarnation,
     /// The message's term is implausibly far above this replica's term. The replica has increased
     /// its term by a limited amount instead of adopting the message's term.
     DistantTerm,
-    /// The sender belongs to another cluster that was bootstrapped with the same settings.
-    InstanceMismatch,
-    /// The sender leads this leader's term with an older membership.
-    RolledBack,
 }

@@ -13,7 +13,7 @@ use alloc::collections::VecDeque;
 
 use crate::estimator::{Estimator, ROUND_TRIPS};
 use crate::raft::Common;
-use crate::{Config, ReplicaId};
+use crate::{Config, MemberId};
 
 /// The number of election timeouts after which replication without progress counts as stalled.
 pub(crate) const STALL_TIMEOUTS: u64 = 5;
@@ -31,6 +31,8 @@ pub(crate) struct Progress {
     /// The highest index that the follower has acknowledged among the entries of this term. The
     /// value is retained when the follower restarts.
     pub(crate) acknowledged: Option<u64>,
+    /// The follower's process id, according to its latest message.
+    pub(crate) process: Option<u64>,
     /// The index of the next entry to send. Invariant: `match_index < next_index`.
     pub(crate) next_index: u64,
     pub(crate) state: ProgressState,
@@ -281,7 +283,7 @@ impl Progress {
     }
 
     /// Returns whether this follower could become the next leader once it has caught up.
-    pub(crate) fn could_take_over(&self, common: &Common, id: ReplicaId) -> bool {
+    pub(crate) fn could_take_over(&self, common: &Common, id: MemberId) -> bool {
         common.log.membership().may_lead(id)
             && self.is_eligible_to_lead
             && self.is_in_contact(common)

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use crate::leader::Leader;
 use crate::message::{Body, Forward};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Change, ChangeError, Codec, EntryKind, Proposal, Rejection, ReplicaId};
+use crate::{Change, ChangeError, Codec, EntryKind, MemberId, Proposal, Rejection};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
 /// prefix and uses the lower 32 bits as a counter.
@@ -28,7 +28,7 @@ pub fn prefix_of(number: u64) -> u32 {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Prefix {
     /// The replica and process that used the prefix first.
-    owner: (ReplicaId, u64),
+    owner: (MemberId, u64),
     /// The highest number that was appended or rejected.
     seen: u64,
     /// The highest number that was appended.
@@ -44,14 +44,10 @@ impl Raft {
         let outcome = if common.config.witness && proposal.kind != EntryKind::Membership {
             Err(Rejection::Witness)
         } else if let ServerState::Leader(leader) = &mut self.state {
-            let owner = (common.config.id, common.process);
+            let owner = (common.config.id, common.config.process);
             leader.accept_proposal(common, owner, number, proposal)
         } else if let Some(leader) = common.leader {
-            let forward = Forward {
-                process: common.process,
-                number,
-                proposal,
-            };
+            let forward = Forward { number, proposal };
             return common.send(leader, Body::Forward(forward));
         } else {
             Err(Rejection::NoLeader)
@@ -68,17 +64,13 @@ impl Leader {
     pub(crate) fn handle_forward(
         &mut self,
         common: &mut Common,
-        from: ReplicaId,
-        forward: Forward,
+        from: MemberId,
+        process: u64,
+        Forward { number, proposal }: Forward,
     ) {
         if !self.progress.contains_key(&from) {
             return;
         }
-        let Forward {
-            process,
-            number,
-            proposal,
-        } = forward;
         if let Err(rejection) = self.accept_proposal(common, (from, process), number, proposal) {
             common.send(from, Body::ForwardRejected(number, rejection));
         } else if let Some(progress) = self.progress.get_mut(&from) {
@@ -90,7 +82,7 @@ impl Leader {
     fn accept_proposal(
         &mut self,
         common: &mut Common,
-        owner: (ReplicaId, u64),
+        owner: (MemberId, u64),
         number: u64,
         proposal: Proposal,
     ) -> Result<(), Rejection> {

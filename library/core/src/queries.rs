@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::ReplicaId;
+use crate::MemberId;
 use crate::message::Body;
 use crate::raft::{Common, Raft, ServerState};
 use crate::reads::Reader;
@@ -17,7 +17,7 @@ use crate::reads::Reader;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaderQuery {
     /// The replica that sent the query.
-    pub from: ReplicaId,
+    pub from: MemberId,
     /// The query number, unique per sender.
     pub number: u64,
     /// The leader's term.
@@ -60,7 +60,7 @@ impl Common {
     /// Queues a query on the leader for the next heartbeat round. If the leader is a witness, it
     /// drops the query because it has no state machine. The sender then retries with the next
     /// leader.
-    pub(crate) fn queue_query(&mut self, from: ReplicaId, number: u64, query: Bytes) {
+    pub(crate) fn queue_query(&mut self, from: MemberId, number: u64, query: Bytes) {
         if !self.config.witness {
             self.reads.add(Reader::LeaderQuery {
                 from,

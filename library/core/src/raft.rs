@@ -1,13 +1,12 @@
 //! A replica's state, and the dispatch of inputs and messages.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::mem;
 
 use crate::config::nanos;
 use crate::disk::Disk;
 use crate::election::Candidate;
-use crate::eligibility::{MemberStatus, Peer};
 use crate::estimator::Estimator;
 use crate::follower::FollowerState;
 use crate::leader::Leader;
@@ -20,8 +19,8 @@ use crate::timer::Timer;
 use crate::timers::Crash;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, ConfigError, IgnoreReason, Input, LogId, Message, Now, Outputs, RaftEvent, ReplicaId,
-    Restored, State, Timing, Vote,
+    Config, ConfigError, IgnoreReason, Input, LogId, MemberId, Message, Now, Outputs, RaftEvent,
+    ReplicaId, Restored, State, Timing,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -36,12 +35,11 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// ```
 /// use littleraft_core::*;
 ///
-/// let members = vec![Member::voter(1, "localhost:7001")];
-/// let identity =
-///     Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5, incarnation: 1, initial_members: members.clone() };
-/// let base = SnapshotMeta { membership: Membership::initial(members), ..SnapshotMeta::default() };
+/// let identity = Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5 };
+/// let member = Member { directory_id: Some(5), ..Member::voter(1, "localhost:7001") };
+/// let base = SnapshotMeta { membership: Membership::initial([member]), ..SnapshotMeta::default() };
 /// let restored = Restored { base, ..Restored::default() };
-/// let mut raft = Raft::new(Config::new(&identity), restored, Now::default()).unwrap();
+/// let mut raft = Raft::new(Config::new(&identity, 7), restored, Now::default()).unwrap();
 ///
 /// // The only member of a cluster elects itself as soon as its vote is durable.
 /// let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
@@ -69,27 +67,23 @@ pub(crate) enum ServerState {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Common {
     pub(crate) config: Config,
-    /// Distinguishes this process from others with the same replica id.
-    pub(crate) process: u64,
     pub(crate) now: Now,
     pub(crate) random: Random,
-    /// The known data directories and incarnation numbers of the other members.
-    pub(crate) peers: BTreeMap<ReplicaId, Peer>,
     pub(crate) outbox: Outbox,
 
     // Raft Figure 2: currentTerm, votedFor, commitIndex, log[] and lastApplied.
     pub(crate) term: u64,
-    pub(crate) vote: Option<Vote>,
+    pub(crate) vote: Option<MemberId>,
     pub(crate) committed: u64,
     pub(crate) log: Log,
 
-    pub(crate) status: MemberStatus,
+    pub(crate) is_removed: bool,
+    /// See [`HardState::diverged_at`](crate::HardState::diverged_at).
+    pub(crate) diverged_at: Option<LogId>,
     /// See [`HardState::lost_up_to`](crate::HardState::lost_up_to).
     pub(crate) lost_up_to: Option<LogId>,
-    /// How often this replica has found evidence that its cluster is a duplicate.
-    pub(crate) duplicate_evidence: u32,
     /// The leader of this term, if it is known.
-    pub(crate) leader: Option<ReplicaId>,
+    pub(crate) leader: Option<MemberId>,
     /// The number of term changes since there was last a leader.
     pub(crate) leaderless_terms: u32,
     /// The delay to the leader or, on the leader, to a quorum.
@@ -142,21 +136,18 @@ impl Raft {
         let longest_promise = config.leases.map_or(0, |leases| nanos(leases.longest));
         let log = Log::new(restored);
         let mut common = Common {
-            process: config.incarnation ^ config.directory_id.rotate_left(32),
             now,
             random: Random::new(&config),
-            peers: BTreeMap::new(),
-            outbox: Outbox::new(config.incarnation),
+            outbox: Outbox::new(config.first_number()),
             term: hard_state.term,
             vote: hard_state.vote,
             committed: hard_state
                 .committed
                 .clamp(log.base().index, log.last().index),
             log,
-            status: MemberStatus::new(&hard_state),
-
+            is_removed: false,
+            diverged_at: hard_state.diverged_at,
             lost_up_to: hard_state.lost_up_to,
-            duplicate_evidence: 0,
             leader: None,
             leaderless_terms: 0,
             estimator: Estimator::default(),
@@ -180,32 +171,24 @@ impl Raft {
             reported: None,
             config,
         };
-        common.enter_membership(&common.log.membership().clone());
         for entry in memberships {
             common.append_if_membership(&entry);
         }
         common.follow_cluster_timing();
-        common.update_replaced();
-        common.update_was_member();
-        if common.log.membership().voters().eq([common.config.id]) {
+        if common.log.membership().voting_ids().eq([common.config.id]) {
             // A sole voter does not need to wait for a leader.
             common.election_timer.start(now.monotonic);
         } else {
             common.reset_election_timer();
         }
-        common.begin_bootstrap();
-        common.report_replacement();
-        common.report_halt();
+        common.report_divergence();
         let state = ServerState::Follower;
         Ok(Self { common, state })
     }
 
     /// Processes one input.
     pub fn step(&mut self, now: Now, input: Input) {
-        if let ServerState::Leader(leader) = &mut self.state {
-            leader.detect_pause(&self.common, now.monotonic);
-        }
-        self.common.update_time(now);
+        self.observe_time(now);
         let common = &mut self.common;
         match input {
             Input::Wake => self.wake(),
@@ -220,7 +203,6 @@ impl Raft {
                 self.if_leader(|leader, common| leader.handle_fetched(common, to, entries.into()));
             }
             Input::SetTiming(timing) => common.set_own_timing(timing),
-            Input::FoundOriginal(peer) => common.found_original(peer),
             Input::Compact(index) => common.compact(index),
             Input::SnapshotStored(base) => self.snapshot_stored(base),
             Input::HasDiskSpace(has_disk_space) => common.has_disk_space = has_disk_space,
@@ -230,9 +212,7 @@ impl Raft {
                 self.if_leader(|leader, common| leader.handle_unreachable(common, peer));
             }
             Input::Crashed(peer) => self.handle_crash(peer),
-            Input::TransferLeadership(to) => {
-                self.if_leader(|leader, common| leader.transfer_leadership(common, to));
-            }
+            Input::TransferLeadership(to) => self.request_transfer(to),
         }
     }
 
@@ -253,8 +233,6 @@ impl Raft {
             common.request_read_index();
             common.acknowledge();
             common.prepare_acknowledgement();
-            common.update_was_member();
-            common.update_replaced();
         }
         common.apply_committed();
         common.report_leadership(state);
@@ -271,8 +249,13 @@ impl Raft {
         deadlines.chain(self.common.next_read_round_at()).min()
     }
 
+    pub(crate) fn observe_time(&mut self, now: Now) {
+        self.if_leader(|leader, common| leader.detect_pause(common, now.monotonic));
+        self.common.update_time(now);
+    }
+
     fn wake(&mut self) {
-        if self.common.status.is_halted() {
+        if self.common.diverged_at.is_some() {
             self.common.heartbeat_timer.stop();
             self.common.election_timer.stop();
             return;
@@ -290,7 +273,6 @@ impl Raft {
     fn heartbeat_timeout(&mut self) {
         let common = &mut self.common;
         let ServerState::Leader(leader) = &mut self.state else {
-            common.query_initial_members();
             common.reads.repeat_request();
             return;
         };
@@ -307,24 +289,22 @@ impl Raft {
 
     fn flushed(&mut self, write: u64) {
         self.common.flushed(write);
-        self.common.report_halt();
+        self.common.report_divergence();
         self.count_own_vote();
         self.if_leader(Leader::commit);
     }
 
     fn handle_message(&mut self, message: Box<Message>) {
         let (from, term) = (message.from, message.term);
-        if self.common.status.is_halted() {
+        if self.common.diverged_at.is_some() {
             return;
         }
-        match self.common.admit(&message) {
-            Err(reason) => return self.ignore(&message, reason),
-            Ok(true) => self.if_leader(|leader, common| leader.handle_restart(common, from)),
-            Ok(false) => {}
+        if self.is_misdirected(&message) {
+            let event = RaftEvent::Ignored(from.replica, IgnoreReason::RecipientMismatch);
+            return self.common.out.events.push(event);
         }
-        if self.is_from_rival(&message) {
-            return self.handle_rival(&message);
-        }
+        // The sender need not be a known member. It may be new, and may even be the leader.
+        self.if_leader(|leader, common| leader.detect_restart(common, from, message.process));
         if let Body::RequestVoteReply(reply) = &message.body {
             self.common.measure_vote(reply.sent);
         }
@@ -333,55 +313,24 @@ impl Raft {
             // not adopted here, because leader stickiness may require this replica to ignore a
             // candidate's higher term.
             Body::RequestVote(request) => {
-                self.common
-                    .notify_if_removed(from, message.from_directory_id);
-                self.handle_request_vote(Vote::new(from, message.from_directory_id), term, request);
+                self.common.notify_if_removed(from);
+                self.handle_request_vote(from, term, request);
             }
-            Body::Removed(version) => self.common.handle_removed(version),
-            Body::LaterIncarnation(incarnation) => {
-                self.common.handle_later_incarnation(incarnation)
-            }
-            Body::Duplicate(peer) => self.common.handle_duplicate(&message, peer),
-            Body::Replaced(version) => self.common.handle_replaced(version),
-            Body::ReleaseEntries(index) => self.common.handle_release_entries(index),
-            // The sender's data directory has already been bound.
-            Body::Readmit { .. } => {}
-            Body::Ping(_) | Body::Pong(..) => {}
+            Body::Removed {
+                committed,
+                is_replaced,
+            } => self.common.handle_removed(committed, is_replaced),
+            Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {}
             // All other messages are valid only in the sender's term (Raft §5.1).
             body if term < self.common.term => {
                 self.if_leader(|leader, common| leader.handle_stale_message(common, &body));
                 self.common.reject_stale_term(from, body);
             }
-            body => {
-                if self.adopt_term(from, term, body.is_from_leader()) {
-                    self.handle_in_term(from, body);
+            _ => {
+                if self.adopt_term(from, term, message.body.is_from_leader()) {
+                    self.handle_in_term(*message);
                 }
             }
-        }
-    }
-
-    /// Emits an event for an ignored message. If the message was ignored because of an identity
-    /// mismatch, also starts resolving the mismatch where possible.
-    fn ignore(&mut self, message: &Message, reason: IgnoreReason) {
-        let (common, from) = (&mut self.common, message.from);
-        common.out.events.push(RaftEvent::Ignored(from, reason));
-        match (reason, &message.body) {
-            (IgnoreReason::InstanceMismatch, _) => common.check_duplicate(message),
-            (IgnoreReason::StaleIncarnation, _) => common.report_later_incarnation(from),
-            // This reply is the only way for an initial member to discover that its data directory
-            // was wiped.
-            (IgnoreReason::SenderDirectoryId, Body::RequestVote(_)) => {
-                common.notify_if_replaced(from, message.from_directory_id);
-            }
-            // A delayed request must not displace a directory that was bound in the meantime.
-            (IgnoreReason::SenderDirectoryId, Body::Readmit { of, .. })
-                if common.directory_id_of(from) == Some(*of) =>
-            {
-                common.release_witness_entries(from);
-                self.if_leader(|leader, common| leader.handle_readmit(common, message));
-            }
-            (IgnoreReason::RecipientDirectoryId, _) => common.request_readmission(message),
-            _ => {}
         }
     }
 
@@ -392,7 +341,7 @@ impl Raft {
     /// could otherwise exhaust all terms and prevent any further election. A replica whose term
     /// lags by more than this limit catches up over several heartbeats. The limit does not apply
     /// when a new replica adopts the term of its first leader.
-    pub(crate) fn adopt_term(&mut self, from: ReplicaId, term: u64, is_from_leader: bool) -> bool {
+    pub(crate) fn adopt_term(&mut self, from: MemberId, term: u64, is_from_leader: bool) -> bool {
         if term > self.common.term {
             self.if_leader(|leader, common| {
                 let reason = leader.higher_term_reason(from);
@@ -402,7 +351,7 @@ impl Raft {
         let is_first = self.common.term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
         if self.common.is_distant(term) && !is_first {
             self.become_follower(self.common.term + TERM_STEP_MAX, None);
-            let event = RaftEvent::Ignored(from, IgnoreReason::DistantTerm);
+            let event = RaftEvent::Ignored(from.replica, IgnoreReason::DistantTerm);
             self.common.out.events.push(event);
             return false;
         }
@@ -413,12 +362,12 @@ impl Raft {
     }
 
     /// Handles a message from the current term.
-    fn handle_in_term(&mut self, from: ReplicaId, body: Body) {
-        let common = &mut self.common;
+    fn handle_in_term(&mut self, message: Message) {
+        let (from, common) = (message.from, &mut self.common);
         if let ServerState::Leader(leader) = &mut self.state {
-            return leader.handle(common, from, body);
+            return leader.handle(common, message);
         }
-        match body {
+        match message.body {
             Body::AppendEntries(append) => {
                 self.follow_leader(from, append.stamp);
                 if let Err(at) = self.common.handle_append_entries(from, append) {
@@ -441,20 +390,16 @@ impl Raft {
             Body::Stopped => self.handle_crash(from),
             // Only leaders handle these.
             Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_) => {}
-            Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) => {}
+            Body::Forward(_) | Body::ReadIndex(_) | Body::Query(..) | Body::Transfer(_) => {}
             // `handle_message` handles these in any term.
-            Body::RequestVote(_) | Body::LaterIncarnation(_) | Body::ReleaseEntries(_) => {}
-            Body::Removed(_) | Body::Replaced(_) | Body::Duplicate(_) | Body::Readmit { .. } => {}
-            Body::Ping(_) | Body::Pong(..) => {}
+            Body::RequestVote(_) | Body::Removed { .. } => {}
+            Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {}
         }
     }
 
     /// Follows `leader` and resets the election timer.
-    fn follow_leader(&mut self, leader: ReplicaId, stamp: Stamp) {
+    fn follow_leader(&mut self, leader: MemberId, stamp: Stamp) {
         self.become_follower(self.common.term, Some(leader));
-        // The leader's message passed the identity checks. This means that the leader has either
-        // bound this replica's id to this data directory or not bound the id yet.
-        self.common.end_bootstrap();
         if stamp > self.common.follower.last_request {
             let elapsed = nanos(self.common.since_last_contact());
             self.common.estimator.adopt(stamp.estimate, elapsed);
@@ -479,6 +424,11 @@ impl Common {
         self.now.wall = now.wall;
     }
 
+    /// Returns the replica id of the leader, which events and users see.
+    pub(crate) fn leader_id(&self) -> Option<ReplicaId> {
+        self.leader.map(|leader| leader.replica)
+    }
+
     /// Returns whether `term` is more than [`TERM_STEP_MAX`] above the current term.
     pub(crate) fn is_distant(&self, term: u64) -> bool {
         term > self.term + TERM_STEP_MAX
@@ -486,7 +436,7 @@ impl Common {
 
     /// Emits an event if the term, the leader or the server state has changed.
     fn report_leadership(&mut self, state: State) {
-        let (term, leader) = (self.term, self.leader);
+        let (term, leader) = (self.term, self.leader_id());
         if self.reported.replace((term, leader, state)) != Some((term, leader, state)) {
             self.out.events.push(RaftEvent::Leadership {
                 term,

@@ -7,14 +7,14 @@ use crate::Config;
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    /// Mixes the replica id and incarnation number into the seed, so that replicas with the same
+    /// Mixes the replica id and process id into the seed, so that replicas with the same
     /// seed get different timeouts.
     pub(crate) fn new(config: &Config) -> Self {
-        let (id, incarnation) = (
-            config.id.0.rotate_left(32),
-            config.incarnation.rotate_left(16),
+        let (id, process) = (
+            config.id.replica.0.rotate_left(32),
+            config.process.rotate_left(16),
         );
-        Self(config.seed ^ id ^ incarnation)
+        Self(config.seed ^ id ^ process)
     }
 
     /// Returns a number below `bound`.

@@ -14,7 +14,7 @@ use crate::leader::Leader;
 use crate::message::Body;
 use crate::queries::LeaderQuery;
 use crate::raft::Common;
-use crate::{Rejection, ReplicaId};
+use crate::{MemberId, Rejection};
 
 /// The maximum number of reads that can wait for a read index.
 const READS_MAX: usize = 1 << 16;
@@ -27,10 +27,10 @@ pub(crate) enum Reader {
     /// A read on this replica.
     Local { ticket: u64 },
     /// A follower's [`Body::ReadIndex`] request.
-    Follower { id: ReplicaId, number: u64 },
+    Follower { id: MemberId, number: u64 },
     /// A leader query ([`Body::Query`]).
     LeaderQuery {
-        from: ReplicaId,
+        from: MemberId,
         number: u64,
         query: Bytes,
     },
@@ -101,7 +101,7 @@ impl Reads {
 
 impl Leader {
     /// Handles a follower's request for a read index.
-    pub(crate) fn handle_read_index(&mut self, common: &mut Common, id: ReplicaId, number: u64) {
+    pub(crate) fn handle_read_index(&mut self, common: &mut Common, id: MemberId, number: u64) {
         if self.progress.contains_key(&id) {
             let reader = Reader::Follower { id, number };
             common.reads.add(reader);

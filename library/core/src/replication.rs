@@ -10,7 +10,7 @@ use crate::leader::Leader;
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::Common;
-use crate::{Entry, Fetch, Leases, LogId, RaftEvent, ReplicaId};
+use crate::{Entry, Fetch, Leases, LogId, MemberId, RaftEvent};
 
 impl Leader {
     /// Sends each follower its missing entries, subject to flow control.
@@ -54,7 +54,7 @@ impl Leader {
     pub(crate) fn handle_fetched(
         &mut self,
         common: &mut Common,
-        to: ReplicaId,
+        to: MemberId,
         entries: Arc<[Entry]>,
     ) {
         let Some(progress) = self.progress.get_mut(&to) else {
@@ -84,7 +84,7 @@ impl Leader {
     pub(crate) fn handle_append_entries_reply(
         &mut self,
         common: &mut Common,
-        from: ReplicaId,
+        from: MemberId,
         reply: AppendEntriesReply,
     ) {
         let Some(progress) = self.progress.get_mut(&from) else {
@@ -122,7 +122,10 @@ impl Leader {
                     let conflict = common.log.find_conflict_by_term(hint).index;
                     progress.become_probe(prev.min(conflict + 1));
                     if let Some(at) = progress.lost_up_to(common.term, hint) {
-                        common.out.events.push(RaftEvent::LostEntries(from, at));
+                        common
+                            .out
+                            .events
+                            .push(RaftEvent::LostEntries(from.replica, at));
                     }
                 }
             }
@@ -134,7 +137,7 @@ impl Leader {
     }
 
     /// Records that the follower's log matches the leader's and is durable up to `index`.
-    pub(crate) fn handle_matched(&mut self, common: &mut Common, from: ReplicaId, index: u64) {
+    pub(crate) fn handle_matched(&mut self, common: &mut Common, from: MemberId, index: u64) {
         let Some(progress) = self.progress.get_mut(&from) else {
             return;
         };
@@ -147,7 +150,7 @@ impl Leader {
         if index > progress.match_index {
             progress.progress_at = common.now.monotonic;
             let is_first = progress.match_index == 0;
-            let event = is_first.then_some(RaftEvent::FollowerMatched(from));
+            let event = is_first.then_some(RaftEvent::FollowerMatched(from.replica));
             common.out.events.extend(event);
         }
         let newly_matched = progress.match_index + 1..=index;
@@ -179,7 +182,7 @@ impl Leader {
     // ANCHOR_END: commit
 
     /// Resends recent entries to a follower, because the messages may have been lost.
-    pub(crate) fn handle_unreachable(&mut self, common: &Common, peer: ReplicaId) {
+    pub(crate) fn handle_unreachable(&mut self, common: &Common, peer: MemberId) {
         if let Some(progress) = self.progress.get_mut(&peer) {
             progress.update_lost(common.now.monotonic);
             if let ProgressState::Replicate = progress.state {
@@ -188,11 +191,14 @@ impl Leader {
         }
     }
 
-    /// Resets the progress of a restarted follower, which may have lost entries that were not
-    /// durable. The follower is expected to still have all entries that it acknowledged.
-    pub(crate) fn handle_restart(&mut self, common: &mut Common, peer: ReplicaId) {
+    /// Resets the progress of a follower that has restarted, and may have lost entries that were
+    /// not durable. The follower is expected to still have all entries that it acknowledged.
+    pub(crate) fn detect_restart(&mut self, common: &Common, peer: MemberId, process: u64) {
         if let Some(progress) = self.progress.get_mut(&peer) {
-            progress.restart(common.log.last().index);
+            if progress.process.is_some_and(|known| known != process) {
+                progress.restart(common.log.last().index);
+            }
+            progress.process = Some(process);
         }
     }
 
@@ -214,7 +220,7 @@ impl Leader {
         common: &Common,
         own: u64,
         of: impl Fn(&Progress) -> u64,
-    ) -> impl Fn(ReplicaId) -> u64 {
+    ) -> impl Fn(MemberId) -> u64 {
         move |id| {
             if id == common.config.id {
                 own
@@ -234,7 +240,7 @@ impl Progress {
         acknowledged.filter(|at| *at > hint)
     }
 
-    fn replicate(&mut self, common: &mut Common, to: ReplicaId) {
+    fn replicate(&mut self, common: &mut Common, to: MemberId) {
         let (base, last) = (common.log.base().index, common.log.last().index);
         while self.next_index <= last && self.may_send(&common.config) {
             if self.next_index <= base {
@@ -247,7 +253,7 @@ impl Progress {
         }
     }
 
-    fn send_entries(&mut self, common: &mut Common, to: ReplicaId, entries: Arc<[Entry]>) {
+    fn send_entries(&mut self, common: &mut Common, to: MemberId, entries: Arc<[Entry]>) {
         let bytes = entries.iter().map(Entry::bytes).sum();
         let last = self.next_index - 1 + entries.len() as u64;
         self.send_append_entries(common, to, entries);
@@ -256,7 +262,7 @@ impl Progress {
 
     /// Sends an AppendEntries request. If the request has no entries, its reply shows whether the
     /// follower has received everything up to `prev`, the last entry sent.
-    fn send_append_entries(&mut self, common: &mut Common, to: ReplicaId, entries: Arc<[Entry]>) {
+    fn send_append_entries(&mut self, common: &mut Common, to: MemberId, entries: Arc<[Entry]>) {
         let append = AppendEntries {
             stamp: self.next_stamp(common),
             prev: common.log.position_at(self.next_index - 1),
@@ -271,7 +277,7 @@ impl Progress {
         common.send(to, Body::AppendEntries(append));
     }
 
-    pub(crate) fn send_heartbeat(&self, common: &mut Common, to: ReplicaId) {
+    pub(crate) fn send_heartbeat(&self, common: &mut Common, to: MemberId) {
         let heartbeat = Heartbeat {
             stamp: self.next_stamp(common),
             committed: common.committed,
@@ -292,7 +298,7 @@ impl Progress {
 impl Common {
     /// Returns as many entries starting at `first` as fit into a message. If they are not cached,
     /// requests them from storage and returns `None`.
-    pub(crate) fn entries_for(&mut self, to: ReplicaId, first: u64) -> Option<Arc<[Entry]>> {
+    pub(crate) fn entries_for(&mut self, to: MemberId, first: u64) -> Option<Arc<[Entry]>> {
         let max_bytes = self.config.max_message_bytes;
         let entries = self.log.cached(first, max_bytes);
         if entries.is_none() {

@@ -13,16 +13,11 @@ use crate::leader::Leader;
 use crate::message::{Body, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use crate::progress::{Progress, ProgressState};
 use crate::raft::{Common, Raft, ServerState};
-use crate::{LogId, Message, ReplicaId, SnapshotMeta};
+use crate::{LogId, MemberId, SnapshotMeta};
 
 impl Raft {
-    /// Wraps a snapshot chunk or a chunk reply in a message.
-    pub fn snapshot_message(&self, to: ReplicaId, body: Body) -> Box<Message> {
-        self.common.message(self.common.term, to, body)
-    }
-
     /// Passes a snapshot chunk from the leader on to the caller, if the snapshot can be installed.
-    pub(crate) fn handle_install_snapshot(&mut self, from: ReplicaId, chunk: Box<InstallSnapshot>) {
+    pub(crate) fn handle_install_snapshot(&mut self, from: MemberId, chunk: Box<InstallSnapshot>) {
         let is_wanted = self.common.leader == Some(from) && !self.common.config.witness;
         if is_wanted && self.may_install(&chunk.base) {
             self.common.out.chunks.push((from, chunk));
@@ -31,7 +26,7 @@ impl Raft {
 
     /// Installs snapshot metadata on a witness, which has no state machine and so needs no snapshot
     /// data.
-    pub(crate) fn handle_begin_log_after(&mut self, from: ReplicaId, base: SnapshotMeta) {
+    pub(crate) fn handle_begin_log_after(&mut self, from: MemberId, base: SnapshotMeta) {
         let is_wanted = self.common.leader == Some(from) && self.common.config.witness;
         if !is_wanted || !self.may_install(&base) {
             return;
@@ -84,14 +79,6 @@ impl Common {
         // The leader has all committed entries, so the logs match up to the snapshot index.
         // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verified = self.follower.verified.max(index);
-        // The entries that the snapshot covers may have removed a member and added it again with
-        // another data directory.
-        let is_bound = |id: &ReplicaId| {
-            let member = base.membership.member(*id);
-            member.is_some_and(|member| member.directory_id.is_some())
-        };
-        self.peers.retain(|id, _| is_bound(id));
-        self.enter_membership(&base.membership);
         self.begin_log_after(base.clone());
         if !self.config.witness {
             self.applying.push_back(index);
@@ -101,8 +88,7 @@ impl Common {
 
     /// Discards the entries up to `index`, which a local snapshot covers.
     pub(crate) fn compact(&mut self, index: u64) {
-        let first = self.log.members_known_from().max(self.log.base().index + 1);
-        if index >= first && index <= self.log.applied {
+        if index > self.log.base().index && index <= self.log.applied {
             self.begin_log_after(self.log.base_at(index));
         }
     }
@@ -113,7 +99,7 @@ impl Leader {
     pub(crate) fn handle_snapshot_reply(
         &mut self,
         common: &mut Common,
-        from: ReplicaId,
+        from: MemberId,
         reply: InstallSnapshotReply,
     ) {
         let peer = self
@@ -131,9 +117,8 @@ impl Leader {
 
 impl Progress {
     /// Falls back to a snapshot, because the entries up to `index` are compacted or unreadable.
-    pub(crate) fn skip_entries(&mut self, common: &mut Common, to: ReplicaId, index: u64) {
-        let index = index.max(common.log.members_known_from());
-        if !common.log.membership().is_witness(to) {
+    pub(crate) fn skip_entries(&mut self, common: &mut Common, to: MemberId, index: u64) {
+        if !common.log.membership().is_witness(to.replica) {
             return self.become_snapshot(index);
         }
         if index <= common.log.applied {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::types::PLAUSIBLE_MAX;
-use crate::{LogId, Membership};
+use crate::{LogId, Member, Membership};
 
 /// Snapshot metadata. The snapshot covers all entries up to `position`, and the log starts after
 /// it.
@@ -44,7 +44,8 @@ impl SnapshotMeta {
 
     /// Returns the approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        64 * self.membership.members.len() + 16 * self.terms.len()
+        let members = self.membership.members.iter().map(Member::bytes);
+        members.sum::<usize>() + 16 * self.terms.len()
     }
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term

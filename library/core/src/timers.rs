@@ -4,7 +4,7 @@ use core::mem;
 
 use crate::estimator::{ROUND_TRIPS, TIMEOUT_MAX};
 use crate::raft::Common;
-use crate::{ReplicaId, Timing};
+use crate::{MemberId, Timing};
 
 /// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
 /// leader quickly after a long partition.
@@ -18,7 +18,7 @@ const DETECTION_SPEEDUP: u64 = 200;
 /// The reported crash of a leader.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Crash {
-    pub(crate) leader: ReplicaId,
+    pub(crate) leader: MemberId,
     /// The time until which elections are retried quickly.
     until: u64,
 }
@@ -48,14 +48,14 @@ impl Common {
     /// Schedules an election after the crash of `leader`. The voters take turns by ID, one round
     /// trip apart, to avoid a split vote. The first one waits briefly for the others to detect the
     /// crash.
-    pub(crate) fn schedule_early_election(&mut self, leader: ReplicaId) {
+    pub(crate) fn schedule_early_election(&mut self, leader: MemberId) {
         let start = self.now.monotonic.max(self.promised_until);
         let until = start + self.election_timeout();
         self.crash = Some(Crash { leader, until });
         let members = self.log.membership();
         let is_eligible = self.is_eligible_to_lead();
         let others = members
-            .voters()
+            .voting_ids()
             .filter(|id| *id != leader && members.may_lead(*id));
         let rank = others
             .filter(|id| *id < self.config.id || !is_eligible)

@@ -9,17 +9,28 @@
 use crate::leader::Leader;
 use crate::message::Body;
 use crate::progress::Progress;
-use crate::raft::Common;
-use crate::{Member, ReplicaId, StepDown};
+use crate::raft::{Common, Raft, ServerState};
+use crate::{Member, MemberId, ReplicaId, StepDown};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Transfer {
-    to: ReplicaId,
+    to: MemberId,
     /// When the leader aborts the transfer.
     pub(crate) until: u64,
     /// Whether TimeoutNow was sent.
     pub(crate) is_sent: bool,
+}
+
+impl Raft {
+    /// Starts a transfer on the leader, and forwards the request to the leader otherwise.
+    pub(crate) fn request_transfer(&mut self, to: Option<ReplicaId>) {
+        match (&mut self.state, self.common.leader) {
+            (ServerState::Leader(leader), _) => leader.transfer_leadership(&mut self.common, to),
+            (_, Some(leader)) => self.common.send(leader, Body::Transfer(to)),
+            (_, None) => {}
+        }
+    }
 }
 
 impl Leader {
@@ -28,8 +39,9 @@ impl Leader {
     /// transfer is retried with a different voter.
     pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
         let members = common.log.membership();
-        let is_possible = |id: ReplicaId| members.may_lead(id) && to.is_none_or(|to| to == id);
-        let rank = |id: ReplicaId, peer: &Progress| {
+        let is_possible =
+            |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
+        let rank = |id: MemberId, peer: &Progress| {
             let is_next = self.last_transferee > Some(id);
             let is_ready = peer.is_eligible_to_lead && peer.is_in_contact(common);
             (is_ready, peer.match_index, is_next)
@@ -82,12 +94,12 @@ impl Leader {
     }
 
     /// Returns the step-down reason for a message with a higher term from `from`.
-    pub(crate) fn higher_term_reason(&self, from: ReplicaId) -> StepDown {
+    pub(crate) fn higher_term_reason(&self, from: MemberId) -> StepDown {
         match self.transfer {
             Some(Transfer {
                 to, is_sent: true, ..
-            }) if to == from => StepDown::Transferred(to),
-            _ => StepDown::HigherTerm(from),
+            }) if to == from => StepDown::Transferred(to.replica),
+            _ => StepDown::HigherTerm(from.replica),
         }
     }
 
@@ -99,15 +111,15 @@ impl Leader {
             return;
         }
         let membership = common.log.membership();
-        let own = membership.member(common.config.id);
+        let own = membership.member(common.config.id.replica);
         let own_priority = own.map_or(0, |member| member.priority);
         let is_ready = |peer: &Progress| {
             peer.is_eligible_to_lead && peer.has_caught_up(common, self.last_at_heartbeat)
         };
         let is_better = |member: &&Member| {
             member.priority > own_priority
-                && membership.may_lead(member.id)
-                && self.progress.get(&member.id).is_some_and(is_ready)
+                && membership.may_lead(member.member_id())
+                && self.progress.get(&member.member_id()).is_some_and(is_ready)
         };
         let better = membership.members.iter().filter(is_better);
         if let Some(best) = better.max_by_key(|member| member.priority) {
@@ -119,6 +131,17 @@ impl Leader {
 }
 
 impl Common {
+    /// Returns whether this replica is a voter with a state machine and free disk space. Any other
+    /// replica transfers leadership as soon as it is elected.
+    ///
+    /// A replica counts as a voter until its removal is committed, because it may be the only one
+    /// that has that entry (thesis §4.2.2).
+    pub(crate) fn is_eligible_to_lead(&self) -> bool {
+        let (id, log) = (self.config.id, &self.log);
+        let votes = log.membership().votes(id) || log.membership_at(self.committed).votes(id);
+        votes && !self.config.witness && self.has_disk_space && !self.is_apply_paused
+    }
+
     /// Returns how long a leader waits before it transfers leadership to a voter with a higher
     /// priority. The wait starts at the leader's election or at its previous transfer attempt. The
     /// delay is needed because that voter may be the previous leader, which has just failed.

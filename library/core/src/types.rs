@@ -6,7 +6,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::{InstanceId, Timing};
+use crate::Timing;
 
 /// An upper bound for terms, indexes and versions. Messages with higher values are ignored.
 pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
@@ -35,6 +35,28 @@ impl fmt::Display for ReplicaId {
         match u32::try_from(self.0) {
             Ok(short) => short.fmt(f),
             Err(_) => fmt::LowerHex::fmt(&self.0, f),
+        }
+    }
+}
+
+/// The identity of a member within the algorithm: a replica id and one data directory.
+///
+/// Raft relies on members to remember their votes and entries. A replica that has lost its disk is
+/// therefore a new member with the same replica id, which does not count in place of the old one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MemberId {
+    /// The id that users see.
+    pub replica: ReplicaId,
+    /// The random id of the data directory, or zero if it is unknown.
+    pub directory_id: u64,
+}
+
+impl MemberId {
+    /// Creates an id from its parts.
+    pub fn new(replica: impl Into<ReplicaId>, directory_id: u64) -> Self {
+        Self {
+            replica: replica.into(),
+            directory_id,
         }
     }
 }
@@ -130,51 +152,22 @@ impl Entry {
     pub const OVERHEAD_BYTES: usize = 48;
 }
 
-/// The recipient of a vote.
-///
-/// Two data directories with the same replica id can campaign in the same term, for example while
-/// a learner is being re-admitted, so the id alone does not identify a candidate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Vote {
-    /// The candidate's replica id.
-    pub candidate: ReplicaId,
-    /// The id of the candidate's data directory.
-    pub directory_id: u64,
-}
-
-impl Vote {
-    /// Creates a vote for the candidate that runs in this data directory.
-    pub const fn new(candidate: ReplicaId, directory_id: u64) -> Self {
-        Self {
-            candidate,
-            directory_id,
-        }
-    }
-}
-
 /// The persistent state other than the log (Raft Figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HardState {
     /// The latest term that the replica has seen (`currentTerm`).
     pub term: u64,
     /// The candidate that received this replica's vote in the current term (`votedFor`).
-    pub vote: Option<Vote>,
+    pub vote: Option<MemberId>,
     /// An index that is known to be committed. It is not needed for safety and only speeds up
     /// restarts.
     pub committed: u64,
-    /// The lowest membership version that binds this replica's id to another data directory. If
-    /// this field is set, the replica does not vote or start elections until a later membership
-    /// binds its id to the current data directory.
-    pub replaced_in: Option<u64>,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
     pub diverged_at: Option<LogId>,
-    /// The last entry that this replica acknowledged and then lost. The replica votes as if its log
-    /// still ended at that entry.
+    /// The last entry that this replica acknowledged and then lost, or that was committed when it
+    /// joined. Until its log reaches that entry, the replica votes as if it had it.
     pub lost_up_to: Option<LogId>,
-    /// Whether the data directory was found to be an outdated copy. If so, the replica must not
-    /// run.
-    pub is_rolled_back: bool,
 }
 
 /// The role of a member.
@@ -194,8 +187,10 @@ pub enum Role {
 pub struct Member {
     /// The member's replica id.
     pub id: ReplicaId,
-    /// The id of the data directory that the member is bound to, once it is known.
+    /// The id of the member's data directory, or `None` if the member has not joined yet.
     pub directory_id: Option<u64>,
+    /// A new data directory that takes the place of that one once it has caught up.
+    pub replacement: Option<Replacement>,
     /// The member's peer address, in the transport's format (`host:port` for TCP).
     pub address: String,
     /// The current role, or `None` if the change in progress adds the member.
@@ -218,12 +213,23 @@ pub struct Member {
     pub metadata: String,
 }
 
+/// A data directory that replaces a member's lost one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Replacement {
+    /// The id of the new directory.
+    pub directory_id: u64,
+    /// Whether the change in progress gives it the member's role. Until then, it is a learner.
+    pub is_promoted: bool,
+}
+
 impl Member {
-    /// Creates a voter at `address` that is not yet bound to a data directory.
+    /// Creates a voter at `address`.
     pub fn voter(id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         Self {
             id: id.into(),
             directory_id: None,
+            replacement: None,
             address: address.into(),
             role: Some(Role::Voter),
             next_role: Some(Role::Voter),
@@ -235,12 +241,37 @@ impl Member {
         }
     }
 
-    /// Creates a voting witness at `address` that is not yet bound to a data directory.
+    /// Creates a voting witness at `address`.
     pub fn witness(id: impl Into<ReplicaId>, address: impl Into<String>) -> Self {
         Self {
             witness: true,
             ..Self::voter(id, address)
         }
+    }
+
+    /// Returns the approximate encoded size in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        64 + self.address.len() + self.metadata.len()
+    }
+
+    /// Returns the id of the member's current data directory.
+    pub fn member_id(&self) -> MemberId {
+        MemberId::new(self.id, self.directory_id.unwrap_or(0))
+    }
+
+    /// Returns the id of its data directory after the change in progress.
+    pub(crate) fn next_member_id(&self) -> MemberId {
+        match self.replacement {
+            Some(new) if new.is_promoted => MemberId::new(self.id, new.directory_id),
+            _ => self.member_id(),
+        }
+    }
+
+    /// Returns the ids of its data directory and of the replacement, as far as they exist.
+    pub fn directories(&self) -> impl Iterator<Item = MemberId> {
+        let new = self.replacement.map(|new| new.directory_id);
+        let ids = self.directory_id.into_iter().chain(new);
+        ids.map(|directory_id| MemberId::new(self.id, directory_id))
     }
 }
 
@@ -254,26 +285,28 @@ pub struct Membership {
     pub members: Vec<Member>,
     /// The cluster-wide timeouts. If `None`, each replica uses its own.
     pub timing: Option<Timing>,
-    /// The cluster's instance id, once a leader has generated it.
-    pub instance: Option<InstanceId>,
-    /// The hash of the cluster token, which the first leader or a restore sets.
-    pub token_hash: Option<u64>,
+    /// The id of the cluster at the time of this membership. A quorum-loss recovery changes it.
+    pub cluster: u64,
+    /// The hash of the cluster token.
+    pub token_hash: u64,
+    /// The hash of the settings with which the cluster was bootstrapped.
+    pub settings_hash: u64,
 }
 
-/// The identity of a replica. It is stored next to the log and checked before anything else is
-/// read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The identity of a replica, which is stored next to its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster id, a hash of the cluster's token and initial members.
+    /// The random id of the cluster, or zero until the replica has joined one.
     pub cluster: u64,
-    /// The replica id.
+    /// The replica id. It may change until the replica has joined a cluster.
     pub replica: ReplicaId,
     /// The id of the data directory, a random nonzero number chosen when the directory is created.
     pub directory_id: u64,
-    /// The incarnation number. The storage provides a counter that starts at 1 and increases with
-    /// each restart, and [`next_incarnation`](Self::next_incarnation) derives the final value from
-    /// that counter.
-    pub incarnation: u64,
-    /// The members that the cluster was bootstrapped with.
-    pub initial_members: Vec<Member>,
+}
+
+impl Identity {
+    /// Returns the id under which the replica is a member.
+    pub fn member_id(&self) -> MemberId {
+        MemberId::new(self.replica, self.directory_id)
+    }
 }

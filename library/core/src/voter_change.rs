@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::leader::Leader;
 use crate::raft::Common;
-use crate::{ChangeError, EntryKind, Membership, Proposal, ReplicaId};
+use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
 
 /// The probe that all attempts at one change share.
 ///
@@ -44,7 +44,7 @@ impl Leader {
             .fold(common.election_timeout(), u64::max);
         self.probes
             .retain(|_, probe| now < probe.progress_at + 2 * election);
-        let voters = Vec::from_iter(next.voters());
+        let voters = Vec::from_iter(next.voting_ids());
         let caught_up = self
             .probes
             .get(&voters)
@@ -82,7 +82,7 @@ impl Leader {
     ) {
         let has_probe = self.probes.values().any(|it| matched.contains(&it.index));
         if has_probe && self.transfer.is_none() {
-            self.bind_and_promote_members(common);
+            self.promote_members(common);
         }
     }
 
@@ -97,10 +97,10 @@ impl Leader {
         // lead.
         let wanted = caught_up.max(common.log.membership_index());
         let mut new_voters = next
-            .voters()
-            .filter(|id| !common.log.membership().is_voter(*id));
+            .voting_ids()
+            .filter(|id| !common.log.membership().votes(*id));
         match new_voters.find(|id| !self.has_caught_up(common, *id, wanted)) {
-            Some(id) => Err(ChangeError::Lagging(id, self.lag(common, id))),
+            Some(id) => Err(ChangeError::Lagging(id.replica, self.lag(common, id))),
             None => Ok(()),
         }
     }
@@ -125,17 +125,17 @@ impl Leader {
     }
 
     /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
-    fn lag(&self, common: &Common, id: ReplicaId) -> Option<u64> {
+    fn lag(&self, common: &Common, id: MemberId) -> Option<u64> {
         let peer = self.progress.get(&id);
         let peer = peer.filter(|peer| peer.is_in_contact(common))?;
         Some(common.log.last().index - peer.match_index)
     }
 }
 
-fn check_quorum(next: &Membership, holds: impl Fn(ReplicaId) -> bool) -> Result<(), ChangeError> {
-    if next.has_quorum(&holds) {
+fn check_quorum(next: &Membership, holds: impl Fn(MemberId) -> bool) -> Result<(), ChangeError> {
+    if next.has_quorum_of(&holds) {
         return Ok(());
     }
-    let absent = next.voters().filter(|id| !holds(*id));
-    Err(ChangeError::NoQuorum(absent.collect()))
+    let absent = next.voting_ids().filter(|id| !holds(*id));
+    Err(ChangeError::NoQuorum(absent.map(|id| id.replica).collect()))
 }

@@ -11,16 +11,15 @@
 use alloc::vec::Vec;
 
 use crate::leader::Leader;
-use crate::message::Body;
 use crate::raft::Common;
-use crate::{Membership, RaftEvent, ReplicaId};
+use crate::{MemberId, Membership, ReplicaId};
 
 impl Membership {
     /// Returns whether `id` is eligible to lead: it is a voter in its current or next role, and not
     /// a witness.
     #[doc(hidden)]
-    pub fn may_lead(&self, id: ReplicaId) -> bool {
-        self.is_voter(id) && !self.is_witness(id)
+    pub fn may_lead(&self, id: MemberId) -> bool {
+        self.votes(id) && !self.is_witness(id.replica)
     }
 
     /// Returns whether `id` is a witness.
@@ -45,11 +44,11 @@ impl Leader {
     ) -> bool {
         let dropped = self.progress.values().map(|peer| peer.compact_to).max();
         let wanted = caught_up.max(dropped.unwrap_or(0));
-        let full = |members: &Membership| -> Vec<ReplicaId> {
-            let voters = members.voters();
+        let full = |members: &Membership| -> Vec<MemberId> {
+            let voters = members.voting_ids();
             voters.filter(|id| members.may_lead(*id)).collect()
         };
-        let count_ready = |full: &[ReplicaId]| {
+        let count_ready = |full: &[MemberId]| {
             let ready = full
                 .iter()
                 .filter(|id| self.has_caught_up(common, **id, wanted));
@@ -57,7 +56,7 @@ impl Leader {
         };
         let (before, after) = (full(common.log.membership()), full(next));
         let needed = after.len().min(count_ready(&before)).clamp(1, 2);
-        after.len() == next.voters().count() || count_ready(&after) >= needed
+        after.len() == next.voting_ids().count() || count_ready(&after) >= needed
     }
 
     /// Computes the index up to which each witness may discard its entries. The index is sent with
@@ -70,8 +69,8 @@ impl Leader {
         let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
         let kept_by_others = members.reached_by_enough_full_replicas(durable);
         let droppable = kept_by_others.min(common.committed);
-        for witness in members.members.iter().filter(|member| member.witness) {
-            if let Some(peer) = self.progress.get_mut(&witness.id) {
+        for (id, peer) in &mut self.progress {
+            if members.is_witness(id.replica) {
                 peer.compact_to = droppable;
             }
         }
@@ -89,63 +88,6 @@ impl Common {
         if self.config.witness && index > self.log.base().index {
             self.skip_apply();
             self.compact(index.min(self.log.applied));
-        }
-    }
-
-    /// Releases the entries that witnesses retain only for `lost`, a member that has requested
-    /// re-admission.
-    ///
-    /// Witnesses normally drop these entries after the member's demotion. A witness with a full
-    /// disk can persist neither the demotion nor a vote, so the cluster may have no leader, and any
-    /// full voter must be able to release the entries that it has stored itself.
-    pub(crate) fn release_witness_entries(&mut self, lost: ReplicaId) {
-        let (own, members) = (self.config.id, self.log.membership());
-        let stored = self.committed.min(self.log.durable());
-        let value = |id| if id == own || id == lost { stored } else { 0 };
-        let index = members.reached_by_enough_full_replicas(value);
-        if index == 0 || !members.may_lead(own) {
-            return;
-        }
-        let witnesses = members.members.iter().filter(|member| member.witness);
-        for witness in Vec::from_iter(witnesses.map(|member| member.id)) {
-            self.send(witness, Body::ReleaseEntries(index));
-        }
-    }
-
-    /// Drops released entries only if the disk is full, because they are a second copy.
-    pub(crate) fn handle_release_entries(&mut self, index: u64) {
-        if !self.has_disk_space {
-            self.compact_if_witness(index);
-        }
-    }
-
-    /// Emits an event if the membership and the local configuration disagree on whether this
-    /// replica is a witness. With such a mismatch, the cluster would rely on entries or state that
-    /// the replica does not keep.
-    ///
-    /// The check applies only if the member is bound to this data directory, because the membership
-    /// may otherwise describe an earlier replica with the same id.
-    pub(crate) fn check_witness(&mut self, membership: &Membership) {
-        let own = membership.member(self.config.id);
-        if own.is_some_and(|member| {
-            member.witness != self.config.witness
-                && member.directory_id == Some(self.config.directory_id)
-        }) {
-            self.out.events.push(RaftEvent::WitnessMismatch);
-        }
-    }
-
-    /// Checks the witness setting of a member that is not bound to a data directory yet, so that a
-    /// misconfigured new replica stops before it is promoted. The check runs only once the log has
-    /// reached the leader's commit index, because the log then includes the removal of any earlier
-    /// replica with this id.
-    pub(crate) fn check_unbound_witness(&mut self, leader_committed: u64) {
-        let own = self.log.membership().member(self.config.id);
-        let differs = own.is_some_and(|member| {
-            member.witness != self.config.witness && member.directory_id.is_none()
-        });
-        if differs && self.follower.verified >= leader_committed {
-            self.out.events.push(RaftEvent::WitnessMismatch);
         }
     }
 }

@@ -123,6 +123,8 @@ pub enum Condition {
     Unknown,
     /// The replica was started but is not responding yet.
     Starts,
+    /// The replica is responding, but has not entered a cluster or is waiting for a repair.
+    Joining,
     /// The process is paused.
     Paused,
     /// The process is running but partitioned from its peers.

@@ -120,6 +120,28 @@ fn dashboards_of_peers_are_merged() {
 }
 
 #[test]
+fn joining_replica_is_shown_without_the_reason() {
+    let cluster = Cluster::new(1);
+    let [address] = free_addresses();
+    let is_ready = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_ready);
+    let builder = cluster.builder(1).before_bootstrap(move || {
+        let is_ready = flag.load(Ordering::Relaxed);
+        is_ready.then_some(()).ok_or("a secret".into())
+    });
+    let builder = Dashboard::new().serve(builder, address).unwrap();
+    let _replica = builder.start(Fragile::default).unwrap();
+    let mut frames = frames(address, "/frames")
+        .inspect(|frame| assert!(!format!("{frame:?}").contains("secret"), "{frame:?}"));
+    let shows =
+        |frame: &Frame, condition| frame.replicas.iter().any(|one| one.condition == condition);
+    // The event is the warning that contains the reason.
+    assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
+    is_ready.store(true, Ordering::Relaxed);
+    assert!(frames.any(|frame| shows(&frame, Condition::Runs)));
+}
+
+#[test]
 fn other_observers_are_kept() {
     let cluster = Cluster::new(1);
     let [address] = free_addresses();

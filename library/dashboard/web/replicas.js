@@ -64,7 +64,7 @@ function Actions({ replica, leader, act }) {
     [lives ? 'kill' : 'start', false],
     [condition === 'paused' ? 'resume' : 'pause', !['runs', 'paused'].includes(condition)],
     [condition === 'cut-off' ? 'mend' : 'cut-off', !['runs', 'cut-off'].includes(condition)],
-    ['replace', !leader || ['runs', 'starts'].includes(condition)],
+    ['replace', !leader || ['runs', 'starts', 'joining'].includes(condition)],
   ];
   return buttons.map(([action, off], at) => html`
     <${Button} key=${at} off=${off} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"

@@ -40,6 +40,7 @@ const en = {
   problem: {
     silent: (name, since) => `${subject(name)} has not responded since ${since}.`,
     starts: (name, since) => `${subject(name)} was started at ${since} and is not responding yet.`,
+    joining: (name, since) => `${subject(name)} has been waiting to join the cluster since ${since}. See its log for the cause.`,
     paused: (name, since) => `${subject(name)} has been paused since ${since}.`,
     'cut-off': (name, since) => `${subject(name)} has been partitioned since ${since}.`,
     down: (name, since) => `${subject(name)} has been down since ${since}.`,
@@ -55,7 +56,7 @@ const en = {
 
   states: { leader: 'leader', follower: 'follower', candidate: 'candidate', 'pre-candidate': 'pre-candidate' },
   parts: { voter: '', learner: 'learner', witness: 'witness', none: 'not a member' },
-  conditions: { runs: 'running', silent: 'unreachable', unknown: 'unknown', starts: 'starting', paused: 'paused', 'cut-off': 'partitioned', down: 'down' },
+  conditions: { runs: 'running', silent: 'unreachable', unknown: 'unknown', starts: 'starting', joining: 'joining', paused: 'paused', 'cut-off': 'partitioned', down: 'down' },
   term: 'term',
   group: 'Cluster',
   drawing: 'Diagram of the replicas. The table below contains the same information.',
@@ -161,6 +162,7 @@ const zh = {
   problem: {
     silent: (name, since) => `${fuben(name)} 从 ${since} 起没有应答。`,
     starts: (name, since) => `${fuben(name)} 在 ${since} 启动，还没有应答。`,
+    joining: (name, since) => `${fuben(name)} 从 ${since} 起等待加入集群，原因见它的运行日志。`,
     paused: (name, since) => `${fuben(name)} 从 ${since} 起被暂停。`,
     'cut-off': (name, since) => `${fuben(name)} 从 ${since} 起与其他副本断开。`,
     down: (name, since) => `${fuben(name)} 从 ${since} 起停机。`,
@@ -176,7 +178,7 @@ const zh = {
 
   states: { leader: '领导者', follower: '跟随者', candidate: '候选者', 'pre-candidate': '预候选者' },
   parts: { voter: '', learner: '学习者', witness: '见证者', none: '不是成员' },
-  conditions: { runs: '运行中', silent: '没有应答', unknown: '未知', starts: '正在启动', paused: '已暂停', 'cut-off': '已断开', down: '停机' },
+  conditions: { runs: '运行中', silent: '没有应答', unknown: '未知', starts: '正在启动', joining: '正在加入', paused: '已暂停', 'cut-off': '已断开', down: '停机' },
   term: '任期',
   group: '集群',
   drawing: '副本排成一圈。下面的表格用文字说明同样的内容。',

@@ -1,37 +1,32 @@
-//! Cluster ids and address normalization.
+//! The hashes with which replicas compare their settings, and address normalization.
 
 use std::net::SocketAddr;
 
-use bytes::BytesMut;
-use littleraft_core::{Codec, Identity, Member};
+use littleraft_core::{Codec, Member};
 
-/// Returns the cluster id, a hash of the token and the initial members. Addresses are normalized
-/// first, so that every replica computes the same id.
-pub fn cluster_id(token: &str, initial_members: &[Member]) -> u64 {
-    hash(token, &normalized(initial_members))
-}
-
-/// Returns a hash of the cluster token, with which replicas compare their tokens.
+/// Returns the hash of a cluster token.
 pub fn token_hash(token: &str) -> u64 {
-    cluster_id(token, &[])
+    hash(token.as_bytes())
 }
 
-/// Returns whether the cluster identified by `recorded` was bootstrapped with this token and these
-/// members. Different spellings of the same address are treated as equal.
-pub fn is_bootstrapped_by(recorded: &Identity, token: &str, initial_members: &[Member]) -> bool {
-    let known = &recorded.initial_members;
-    let is_of_token = cluster_id(token, known) == recorded.cluster;
-    is_of_token && normalized(known) == normalized(initial_members)
+/// Returns the hash of a token and the initial members. It does not depend on their order, or on
+/// the spelling of their addresses.
+pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
+    let normalize = |member: &Member| {
+        (
+            member.id,
+            canonical_address(&member.address),
+            member.witness,
+        )
+    };
+    let mut members = Vec::from_iter(initial_members.iter().map(normalize));
+    members.sort();
+    hash(&(token_hash, members).to_bytes())
 }
 
-/// Returns the members sorted by id, with normalized addresses.
-fn normalized(members: &[Member]) -> Vec<Member> {
-    let mut members = members.to_vec();
-    members.sort_by_key(|member| member.id);
-    for member in &mut members {
-        member.address = canonical_address(&member.address);
-    }
-    members
+/// Returns whether two addresses are equal, except for their spelling.
+pub fn is_same_address(one: &str, other: &str) -> bool {
+    canonical_address(one) == canonical_address(other)
 }
 
 /// Returns the canonical form of a `host:port` address. Other addresses are returned unchanged.
@@ -54,19 +49,8 @@ pub fn canonical_address(address: &str) -> String {
     format!("{host}:{port}")
 }
 
-fn hash(token: &str, initial_members: &[Member]) -> u64 {
-    let mut initial_members: Vec<&Member> = initial_members.iter().collect();
-    initial_members.sort_by_key(|member| member.id);
-    let mut bytes = BytesMut::new();
-    token.to_owned().encode(&mut bytes);
-    for member in initial_members {
-        member.id.encode(&mut bytes);
-        member.address.encode(&mut bytes);
-        if member.witness {
-            true.encode(&mut bytes);
-        }
-    }
-    // FNV-1a is simple and stable, and sufficient for an id that only guards against
+fn hash(bytes: &[u8]) -> u64 {
+    // FNV-1a is simple and stable, and sufficient for a hash that only guards against
     // misconfiguration.
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -92,26 +76,16 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_check_ignores_address_spelling() {
-        let members = |address: &str| [Member::voter(1, "One:1"), Member::voter(2, address)];
-        let before = members("localhost:2");
-        let recorded = Identity {
-            cluster: cluster_id("token", &before),
-            replica: 1.into(),
-            directory_id: 1,
-            incarnation: 1,
-            initial_members: before.to_vec(),
-        };
-        assert!(is_bootstrapped_by(
-            &recorded,
-            "token",
-            &members("127.0.0.1:2")
-        ));
-        assert!(!is_bootstrapped_by(
-            &recorded,
-            "token",
-            &members("127.0.0.1:3")
-        ));
-        assert!(!is_bootstrapped_by(&recorded, "another", &before));
+    fn settings_hash_ignores_only_order_and_spelling() {
+        let hash = |token, second| settings_hash(token, &[Member::voter(1, "One:1"), second]);
+        let expected = settings_hash(
+            7,
+            &[Member::voter(2, "localhost:2"), Member::voter(1, "one:1")],
+        );
+        assert_eq!(hash(7, Member::voter(2, "127.0.0.1:2")), expected);
+        assert_ne!(hash(8, Member::voter(2, "127.0.0.1:2")), expected);
+        assert_ne!(hash(7, Member::voter(2, "127.0.0.1:3")), expected);
+        assert_ne!(hash(7, Member::voter(3, "127.0.0.1:2")), expected);
+        assert_ne!(hash(7, Member::witness(2, "127.0.0.1:2")), expected);
     }
 }

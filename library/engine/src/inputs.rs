@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_core::{Input, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Input, MemberId, Message, ReplicaId, SnapshotMeta};
 
 use crate::error::{ReadError, Rejected, TransferError};
 use crate::machine::applier::Applied;
@@ -36,7 +36,7 @@ pub enum EngineInput<M: RawStateMachine> {
     /// The result of storing a received snapshot chunk.
     ChunkStored(StoredChunk),
     /// The result of reading from a snapshot that is being sent to the given follower.
-    SnapshotRead(ReplicaId, SnapshotRead),
+    SnapshotRead(MemberId, SnapshotRead),
     /// Another replica has rejected this one.
     Rejected(Rejected),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries
@@ -48,6 +48,28 @@ impl<M: RawStateMachine> EngineInput<M> {
     /// Creates the input for a received message.
     pub fn message(message: Box<Message>) -> Self {
         Self::Raft(Input::Message(message))
+    }
+
+    /// Returns whether a caller waits for the outcome of this input.
+    pub fn is_request(&self) -> bool {
+        matches!(
+            self,
+            Self::Propose(_)
+                | Self::Read(_)
+                | Self::Query(..)
+                | Self::ReadAtLeast(..)
+                | Self::ChangeMembers(_)
+                | Self::TransferLeadership(_)
+        )
+    }
+
+    /// Returns the size of a request's payload, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Propose(proposal) => proposal.payload.len(),
+            Self::Query(query, _) => query.len(),
+            _ => 0,
+        }
     }
 }
 

@@ -32,7 +32,6 @@ pub mod callback;
 mod config;
 mod engine;
 mod inputs;
-mod joining;
 mod log_writer;
 mod machine;
 mod outputs;
@@ -51,12 +50,11 @@ use std::time::Duration;
 use littleraft_core::Now;
 
 pub use crate::pending::{Abandoned, Responder, Wait};
-pub use addresses::ADDRESS_BYTES_MAX;
+pub use addresses::is_valid_address;
 pub use config::EngineConfig;
 pub use context::Context;
 pub use engine::Engine;
 pub use inputs::{EngineInput, TransferRequest};
-pub use joining::{JOIN_TIMEOUT, check_expected, may_be_expected};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};
 pub use machine::applier::{
     Applied, Applier, ApplierConfig, ApplyOutcome, ApplyWork, Batch, Export, SnapshotJob,
@@ -77,7 +75,8 @@ pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
 pub use snapshots::snapshot_sender::SnapshotRead;
 pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};
 pub use snapshots::stream::{ChunkWriter, FullSnapshot, read_with};
-pub use startup::reconcile::{newest_membership, persisted_meta};
+pub use startup::open_log::OpenLog;
+pub use startup::reconcile::{has_unreplicated_data, newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;
 pub use unavailable::Unavailable;

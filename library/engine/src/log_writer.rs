@@ -131,6 +131,9 @@ mod tests {
         fn open(&mut self, _: &Identity) -> Result<Opened, StorageError> {
             Err(StorageError::fatal("never opened"))
         }
+        fn set_identity(&mut self, _: &Identity) -> Result<(), StorageError> {
+            unreachable!("the test only appends")
+        }
         fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
             if self.full.load(Ordering::SeqCst) {
                 return Err(StorageError::no_space("simulated full disk"));

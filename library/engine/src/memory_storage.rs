@@ -53,19 +53,11 @@ impl MemoryStorage {
 }
 
 impl Storage for MemoryStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
         let mut disk = self.disk();
-        let identity = disk.identity.get_or_insert_with(|| bootstrap.clone());
-        if identity.cluster != bootstrap.cluster || identity.replica != bootstrap.replica {
-            return Err(StorageError::fatal(format!(
-                "this storage belongs to replica {} of another cluster; each replica needs its \
-                 own storage",
-                identity.replica
-            )));
-        }
-        identity.incarnation += 1;
+        let identity = *disk.identity.get_or_insert(*new);
         Ok(Opened {
-            identity: identity.clone(),
+            identity,
             snapshots: disk
                 .snapshots
                 .iter()
@@ -75,8 +67,9 @@ impl Storage for MemoryStorage {
         })
     }
 
-    fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        Ok(self.disk().identity.clone())
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.disk().identity = Some(*identity);
+        Ok(())
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

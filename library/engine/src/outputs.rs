@@ -18,8 +18,6 @@ use crate::snapshots::files::FileWork;
 pub struct EngineOutputs<M: RawStateMachine> {
     /// Messages to send, each to its [destination](crate::Engine::destination).
     pub messages: Vec<Box<Message>>,
-    /// The addresses of members of other clusters that expect this replica to be their peer.
-    pub foreign_peers: Vec<String>,
     /// A write for the log writer. Once the write has been synced, the driver must report that to
     /// the engine.
     pub write: Option<LogWork>,
@@ -31,8 +29,7 @@ pub struct EngineOutputs<M: RawStateMachine> {
     pub events: Vec<Event>,
     /// Completed requests whose callers must be woken.
     pub ended: Completions,
-    /// Set if the replica must stop, for example because it was removed or was started with the
-    /// wrong role.
+    /// Set if the replica must stop, for example because it was removed.
     pub stop: Option<StopReason>,
 }
 
@@ -40,7 +37,6 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
     fn default() -> Self {
         Self {
             messages: Vec::new(),
-            foreign_peers: Vec::new(),
             write: None,
             apply: Vec::new(),
             files: Vec::new(),
@@ -56,9 +52,7 @@ pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
     match *event {
         RaftEvent::Removed => Some(StopReason::Removed),
         RaftEvent::ClusterLostEntries(at) => Some(StopReason::ClusterLostEntries { at }),
-        RaftEvent::Duplicate(peer) => Some(StopReason::ClusterConflict { peer }),
-        RaftEvent::RolledBack => Some(StopReason::RolledBack),
-        RaftEvent::WitnessMismatch => Some(StopReason::RoleMismatch),
+        RaftEvent::Replaced => Some(StopReason::Replaced),
         _ => None,
     }
 }

@@ -162,6 +162,16 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// machine should therefore sync its files and their directory when it opens them.
     fn last_persisted(&self) -> (LogId, LibraryState);
 
+    /// Returns whether the store is in its initial state, without any of the application's data.
+    ///
+    /// The library calls this method at each start at which nothing has been
+    /// [committed](Self::commit). It then refuses to start with data that the other replicas lack,
+    /// unless that data is being imported.
+    ///
+    /// # Errors
+    /// Any error prevents the start.
+    fn is_empty(&self) -> io::Result<bool>;
+
     /// Makes the last [`commit`](Self::commit) durable. The library calls this method when it wants
     /// to compact the log, and [`last_persisted`](Self::last_persisted) has not advanced by itself.
     ///
@@ -245,6 +255,16 @@ pub trait Kind<M: RawStateMachine> {
         None
     }
 
+    /// Calls [`DurableStateMachine::is_empty`].
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from the state machine.
+    #[doc(hidden)]
+    fn is_empty(_: &M) -> io::Result<bool> {
+        Ok(true)
+    }
+
     /// Calls [`DurableStateMachine::sync`].
     ///
     /// # Errors
@@ -287,6 +307,10 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
 
     fn last_persisted(machine: &M) -> Option<(LogId, LibraryState)> {
         Some(machine.last_persisted())
+    }
+
+    fn is_empty(machine: &M) -> io::Result<bool> {
+        machine.is_empty()
     }
 
     fn sync(machine: &mut M) -> io::Result<()> {

@@ -55,8 +55,8 @@ impl Session {
         }
     }
 
-    /// Returns the id of the session. It is derived from the cluster's random instance id, so the
-    /// session is not valid in any other cluster, even in one with the same settings.
+    /// Returns the id of the session. It is derived from the cluster's random id, so the session is
+    /// not valid in any other cluster, even in one with the same settings.
     pub fn id(&self) -> u64 {
         self.id
     }

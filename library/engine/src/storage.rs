@@ -17,12 +17,9 @@ use crate::error::StorageError;
 /// Only the log writer thread calls these methods. Other threads concurrently read entries through
 /// [`reader`](Self::reader) and access snapshots through [`snapshots`](Self::snapshots).
 pub trait Storage: Send + 'static {
-    /// Opens or creates the storage. This method is called once, before any other method except
-    /// [`identity`](Self::identity).
+    /// Opens or creates the storage. This method is called once, before any other method.
     ///
-    /// A new storage records `bootstrap` as its identity, and an existing storage keeps its stored
-    /// identity. In both cases, the storage durably increments [`Identity::incarnation`], which is
-    /// 0 in `bootstrap`.
+    /// A new storage durably records the identity `new`. An existing storage returns its own.
     ///
     /// A new storage returns `Restored::default()`. If an existing storage returns the whole log in
     /// [`tail`](Restored::tail), the only other fields it must set are the hard state and the base.
@@ -30,22 +27,16 @@ pub trait Storage: Send + 'static {
     ///
     /// # Errors
     ///
-    /// Fails if the storage is corrupt, is in use, or belongs to another cluster or replica.
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError>;
+    /// Fails if the storage is corrupt or in use.
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError>;
 
-    /// Returns the stored identity, or `None` if the storage has never been opened. This method may
-    /// be called before [`open`](Self::open).
-    ///
-    /// Without a stored identity, the replica treats the storage as empty, and queries its peers
-    /// before it opens the storage. A replica that joins an existing cluster must therefore
-    /// implement this method.
+    /// Atomically and durably replaces the stored identity, when the replica joins a cluster. The
+    /// directory id does not change.
     ///
     /// # Errors
     ///
-    /// Fails if the identity cannot be read.
-    fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        Ok(None)
-    }
+    /// Any error stops the replica.
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError>;
 
     /// Persists the writes in order, and returns only when they are durable. If `writes` is empty,
     /// it only checks whether space is available again.
@@ -76,7 +67,7 @@ pub trait Storage: Send + 'static {
 /// The contents of a storage when it is opened.
 #[derive(Clone, Debug)]
 pub struct Opened {
-    /// The replica's identity, with `incarnation` already incremented.
+    /// The replica's identity.
     pub identity: Identity,
     /// The log.
     pub restored: Restored,

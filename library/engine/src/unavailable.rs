@@ -1,6 +1,6 @@
 //! Fails requests that a replica cannot serve. They have had no effect.
 
-use crate::error::{MembersError, ProposeError, ReadError};
+use crate::error::{MembersError, ProposeError, ReadError, Rejected, TransferError};
 use crate::inputs::EngineInput;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
@@ -13,7 +13,7 @@ pub enum Unavailable {
     /// The engine has stopped, and a repair will replace it.
     Repairing,
     /// The replica has no cluster yet.
-    Idle,
+    Joining,
     /// The replica has stopped.
     Stopped,
 }
@@ -27,7 +27,7 @@ impl Unavailable {
                 ReadError::Repairing,
                 MembersError::Repairing,
             ),
-            Self::Idle => (
+            Self::Joining => (
                 ProposeError::NoLeader,
                 ReadError::NoLeader,
                 MembersError::NoLeader,
@@ -42,13 +42,30 @@ impl Unavailable {
 
     /// Fails the request in an input, if there is one.
     pub fn reject<M: RawStateMachine>(self, input: EngineInput<M>) {
-        let (propose, read, members) = self.errors();
+        self.reject_because(None, input);
+    }
+
+    /// Like [`reject`](Self::reject). If a peer has `rejected` a joining replica, the error says so.
+    pub fn reject_because<M: RawStateMachine>(
+        self,
+        rejected: Option<&Rejected>,
+        input: EngineInput<M>,
+    ) {
+        let (mut propose, mut read, members) = self.errors();
+        if self == Self::Joining {
+            (propose, read) = (
+                ProposeError::no_leader(rejected),
+                ReadError::no_leader(rejected),
+            );
+        }
         match input {
             EngineInput::Propose(proposal) => proposal.waiter.fail(propose),
             EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => task.fail(read),
             EngineInput::Query(_, answer) => answer.send(Err(read)),
             EngineInput::ChangeMembers(change) => change.answer.send(Err(members)),
-            // Dropping a transfer reports that leadership was not transferred.
+            EngineInput::TransferLeadership(request) => {
+                request.answer.send(Err(TransferError::NoLeader));
+            }
             _ => {}
         }
     }

@@ -5,14 +5,16 @@
 //! kv put data-1 color red                # data from before the cluster
 //! kv serve data-1 1 127.0.0.1:8001 &
 //! kv serve data-2 2 127.0.0.1:8002 &
-//! curl -X POST 127.0.0.1:8001/initialize
-//! curl -X PUT 127.0.0.1:8001/members/2 -d 127.0.0.1:8002
-//! curl 127.0.0.1:8002/keys/color
+//! curl 127.0.0.1:8001/initialize --json '{"1": "127.0.0.1:8001", "2": "127.0.0.1:8002"}'
+//! kv serve data-3 3 127.0.0.1:8003 &
+//! curl -X PUT 127.0.0.1:8001/members/3 -d 127.0.0.1:8003
+//! curl 127.0.0.1:8003/keys/color
 //! ```
 
 mod store;
 mod transport;
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
 use std::io::ErrorKind;
@@ -23,7 +25,6 @@ use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use littleraft::Replica;
 use littleraft::cluster::MemberChange;
-use tokio::sync::watch;
 
 use self::store::Store;
 
@@ -47,13 +48,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn serve(dir: &std::path::Path, id: u64, address: &str) -> Result<(), Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind(address).await?;
-    let raft_routes = watch::Sender::default();
     let replica = Replica::builder(id)
         .idle(address)
         .import()
         .data_dir(dir)
         .state_dir(dir.join("store"))
-        .cluster(transport::Http::new(raft_routes.clone()))
+        .cluster(transport::Http::default())
         .start_durable(Store::open)?;
     let routes = axum::Router::new()
         .route("/keys/{key}", get(get_key).put(put_key))
@@ -64,7 +64,7 @@ async fn serve(dir: &std::path::Path, id: u64, address: &str) -> Result<(), Box<
             get(|State(replica): Service| async move { Json(replica.status()) }),
         )
         .with_state(replica.clone())
-        .merge(raft_routes.borrow().clone());
+        .merge(transport::routes(replica.inbox()));
     tokio::select! {
         served = axum::serve(listener, routes) => Ok(served?),
         status = replica.status_when(|_| false) => Ok(status.map(drop)?),
@@ -92,8 +92,9 @@ async fn get_key(State(replica): Service, Path(key): Path<String>) -> Response<S
         .ok_or((StatusCode::NOT_FOUND, String::new()))
 }
 
-async fn initialize(State(replica): Service) -> Response<()> {
-    replica.initialize().await.map_err(unavailable)
+/// Bootstraps the cluster from the data of the member with the lowest id, unless a member has one.
+async fn initialize(State(replica): Service, members: Json<BTreeMap<u64, String>>) -> Response<()> {
+    replica.initialize(members.0).await.map_err(unavailable)
 }
 
 async fn add_member(State(replica): Service, Path(id): Path<u64>, address: String) -> Response<()> {

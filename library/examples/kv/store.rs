@@ -6,7 +6,8 @@ use std::path::Path;
 use littleraft::Context;
 use littleraft::raw::{self, Durable, Encoding, LibraryState, LogId};
 use redb::{
-    Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    TableDefinition, WriteTransaction,
 };
 
 /// The application's data, which may predate the cluster.
@@ -123,6 +124,11 @@ impl raw::DurableStateMachine for Store {
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.committed.clone()
+    }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        let table = self.view()?.0.open_table(KEYS).map_err(failed)?;
+        table.is_empty().map_err(failed)
     }
 }
 

@@ -91,7 +91,6 @@ pub mod testing;
 
 mod builder;
 mod cancel;
-mod client;
 mod export;
 mod latch;
 mod leadership;
@@ -101,7 +100,6 @@ mod options;
 mod partition;
 mod replica;
 mod runtime;
-mod serving;
 mod transfer;
 mod transport;
 mod witness;

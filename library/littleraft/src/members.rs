@@ -1,9 +1,11 @@
-//! Membership changes.
+//! Membership changes, and the validation of members.
 
 use std::time::Duration;
 
 use littleraft_core::{Change, Member, ReplicaId, Role, Timing};
-use littleraft_engine::error::MembersError;
+use littleraft_engine::error::{MembersError, StartError};
+use littleraft_engine::identity::is_same_address;
+use littleraft_engine::is_valid_address;
 
 /// The size limit of metadata, which is part of every membership entry and snapshot.
 const METADATA_BYTES_MAX: usize = 4 << 10;
@@ -72,7 +74,7 @@ impl MemberChange {
     }
 
     /// Replaces `old` with `new`, which starts as a learner. Once `new` has caught up, it is
-    /// promoted and `old` is removed in a single step.
+    /// promoted and `old` is removed in a single step. `address` may be the address of `old`.
     ///
     /// The replacement continues even if the change times out. To cancel the replacement, remove
     /// `new`.
@@ -122,8 +124,10 @@ impl MemberChange {
         self.with(Change::SetRole(id.into(), Role::Learner))
     }
 
-    /// Changes the address of a member. This is not needed for a replica that restarts with
-    /// [`Builder::address`](crate::Builder::address).
+    /// Changes the address of a member.
+    ///
+    /// A member that restarts at another [`address`](crate::Builder::address) keeps working without
+    /// this change, but can only rejoin at its recorded address after a disk loss.
     pub fn set_address(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.with(Change::SetAddress(id.into(), address.to_string()))
     }
@@ -159,7 +163,7 @@ impl MemberChange {
 
     /// Rejects the change unless the membership still has this
     /// [version](crate::status::Status::members_version). The version also increases without a
-    /// request, for example when a new member first responds.
+    /// request, for example when a new member is promoted.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
@@ -199,15 +203,6 @@ impl MemberChange {
     pub fn no_wait_for_promotion(mut self) -> Self {
         self.awaits_voters = false;
         self
-    }
-
-    /// Returns the membership change for a join request. The change completes as soon as it is
-    /// committed, because the new replica cannot catch up before it has started.
-    pub(crate) fn to_join(joiner: Member) -> Self {
-        let change = Self::new().with(Change::Add(joiner));
-        change
-            .timeout(littleraft_engine::JOIN_TIMEOUT)
-            .no_wait_for_promotion()
     }
 
     /// Checks the change for errors that can be detected without contacting the leader. If
@@ -256,7 +251,70 @@ impl MemberChange {
     }
 }
 
-pub(crate) fn is_host_and_port(address: &str) -> bool {
+/// What the initial members must satisfy, according to the builder's settings.
+pub(crate) struct MemberRules {
+    /// Whether addresses must have the form `host:port`.
+    pub(crate) has_hosts: bool,
+    pub(crate) witnesses: Vec<ReplicaId>,
+}
+
+impl MemberRules {
+    /// Sorts the members, and checks that their ids and addresses are usable and include `id`.
+    pub(crate) fn check(&self, id: ReplicaId, members: &mut [Member]) -> Result<(), StartError> {
+        members.sort_by_key(|member| member.id);
+        for (at, Member { id, address, .. }) in members.iter().enumerate() {
+            let (id, mut others) = (*id, members[..at].iter());
+            if id.0 == 0 || others.clone().any(|other| other.id == id) {
+                return Err(StartError::BadMember { id });
+            }
+            // A sole member with a custom transport needs no address.
+            let is_unneeded = address.is_empty() && members.len() == 1 && !self.has_hosts;
+            if !(is_unneeded || self.is_usable(address))
+                || others.any(|other| is_same_address(&other.address, address))
+            {
+                let address = address.clone();
+                return Err(StartError::BadAddress { id, address });
+            }
+        }
+        let is_listed = members.iter().any(|member| member.id == id);
+        is_listed.then_some(()).ok_or(StartError::NotAMember { id })
+    }
+
+    pub(crate) fn is_usable(&self, address: &str) -> bool {
+        is_valid_address(address) && (!self.has_hosts || is_host_and_port(address))
+    }
+
+    /// Marks the witnesses among the initial members, and checks the role of replica `id`.
+    pub(crate) fn mark_witnesses(
+        &self,
+        id: ReplicaId,
+        is_witness: bool,
+        members: &mut [Member],
+    ) -> Result<(), StartError> {
+        for &id in &self.witnesses {
+            let named = members.iter_mut().find(|member| member.id == id);
+            named.ok_or(StartError::NotAMember { id })?.witness = true;
+        }
+        if members.iter().all(|member| member.witness) {
+            return Err(StartError::NoEligibleLeader);
+        }
+        match (self.witnesses.contains(&id), is_witness) {
+            (true, false) => Err(StartError::IsWitness { id }),
+            (false, true) => Err(StartError::NotAWitness { id }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Converts pairs of an id and an address to voters.
+pub(crate) fn to_members<I: Into<ReplicaId>, A: ToString>(
+    pairs: impl IntoIterator<Item = (I, A)>,
+) -> Vec<Member> {
+    let to_member = |(id, address): (I, A)| Member::voter(id, address.to_string());
+    pairs.into_iter().map(to_member).collect()
+}
+
+fn is_host_and_port(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else {
         return false;
     };

@@ -119,50 +119,17 @@ impl Options {
 
 /// Options for bootstrapping or joining a cluster. See
 /// [`Builder::bootstrap`](crate::Builder::bootstrap).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct BootstrapOptions {
-    /// A token that distinguishes clusters with the same initial members. Use the same value on all
-    /// replicas. A cluster rejects a [joining](crate::Builder::join) replica with a different
-    /// token, unless that token is empty or the replica has already been added.
+    /// A token that keeps replicas of different deployments apart. Use the same value on all
+    /// replicas. A cluster admits no replica with a different token, unless that replica uses
+    /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
     pub token: String,
     /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
     /// replicas.
     pub witnesses: Vec<ReplicaId>,
-    /// How long a new cluster waits for all initial members before it starts with a majority. Any
-    /// of them might have the data of an existing cluster. Defaults to 10 s.
-    pub wait_for_members: Duration,
-    /// Whether a new cluster waits for all initial members indefinitely.
-    ///
-    /// Enable this if a host can lose both its data directory and the member
-    /// file next to that directory. Without this option, two hosts that have lost all of this data
-    /// could bootstrap a second cluster.
-    pub wait_for_all: bool,
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
-    /// set, the replica does not join any other cluster.
+    /// set, the replica neither joins any other cluster nor bootstraps one.
     pub cluster_id: Option<u64>,
-    /// How long a [joining](crate::Builder::join) replica retries. Defaults to 30 s. Each address
-    /// is tried at least once, and a round of attempts that has started is always completed.
-    pub join_timeout: Duration,
-    /// Whether to join a running cluster without requesting to be added. Add the replica with
-    /// [`change_members`](crate::Replica::change_members), before or after it starts.
-    ///
-    /// On its first start, the replica only requests the cluster id from the addresses in
-    /// [`join`](crate::Builder::join) and [`members`](crate::Builder::members). If
-    /// [`cluster_id`](Self::cluster_id) is set, it sends no request at all.
-    pub wait_to_be_added: bool,
-}
-
-impl Default for BootstrapOptions {
-    fn default() -> Self {
-        Self {
-            token: String::new(),
-            witnesses: Vec::new(),
-            wait_for_members: Duration::from_secs(10),
-            wait_for_all: false,
-            cluster_id: None,
-            join_timeout: Duration::from_secs(30),
-            wait_to_be_added: false,
-        }
-    }
 }

@@ -17,8 +17,9 @@ use littleraft_engine::{
 };
 use littleraft_node::Status;
 
-use crate::members::MemberChange;
+use crate::members::{MemberChange, MemberRules};
 use crate::runtime::Runtime;
+use crate::transport::Inbox;
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
 /// query would delay the heartbeats.
@@ -54,8 +55,8 @@ pub struct StaleRead<T> {
 struct Handle<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
     max_command_bytes: usize,
-    /// Whether addresses must have the form `host:port`.
-    has_hosts: bool,
+    inbox: Inbox,
+    rules: MemberRules,
 }
 
 impl<M: RawStateMachine> Replica<M> {
@@ -332,17 +333,16 @@ impl<M: RawStateMachine> Replica<M> {
         pending
     }
 
-    /// Resolves once the replica has found its cluster and opened its storage, or has begun a
+    /// Resolves once the replica has entered its cluster, or has begun a
     /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader
-    /// yet.
+    /// yet. A new cluster needs all its initial members, so start them before you wait.
     ///
-    /// Until then, the [status](Self::status) has no cluster id and no members. Requests are queued,
-    /// and their timeouts start afterward. An [idle](crate::Builder::idle) replica rejects them
-    /// instead, so wait for this before you use a replica that has just been added.
+    /// Until then, [`Status::joining`] shows what the replica is waiting for, and requests wait as
+    /// they do for a leader.
     ///
     /// # Errors
-    /// Returns an error if the cluster rejects a [join](crate::Builder::join) or does not respond, or
-    /// if the data belongs to another cluster or cannot be repaired. The replica has then stopped.
+    /// Returns an error if the cluster rejects a [join](crate::Builder::join), or if the data
+    /// belongs to another cluster or cannot be repaired. The replica has then stopped.
     pub fn started(&self) -> Pending<(), StartError> {
         self.runtime().started.wait()
     }
@@ -432,7 +432,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// documents whether the membership may have changed.
     pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
         let (answer, pending) = Responder::new();
-        if let Err(error) = change.check(self.handle.has_hosts) {
+        if let Err(error) = change.check(self.handle.rules.has_hosts) {
             answer.send(Err(error));
             return pending;
         }
@@ -488,33 +488,39 @@ impl<M: RawStateMachine> Replica<M> {
         self.runtime().report_corruption(check);
     }
 
-    /// Returns whether requests are currently rejected because of a repair. [`Status::revision`] is
-    /// incremented whenever this value changes.
+    /// Returns whether the replica has stopped serving requests because of a repair.
+    /// [`Status::revision`] is incremented whenever this value changes.
     pub fn is_repairing(&self) -> bool {
         self.runtime().status.is_repairing()
     }
 
-    /// Starts serving peer requests, for as long as a handle to this replica exists.
-    pub(crate) fn serve_requests(
-        &self,
-        answer: fn(&dyn Fn() -> Option<Self>, Bytes) -> Option<Bytes>,
-    ) {
-        let weak = Arc::downgrade(&self.handle);
-        let replica = move || weak.upgrade().map(|handle| Self { handle });
-        let answer = Arc::new(move |request| answer(&replica, request));
-        self.runtime().serve_requests(answer);
+    /// Returns the handle through which messages reach this replica, for a custom
+    /// [`Cluster`](crate::Cluster) that shares the application's port. It does not keep the replica
+    /// running.
+    pub fn inbox(&self) -> Inbox {
+        self.handle.inbox.clone()
+    }
+
+    pub(crate) fn rules(&self) -> &MemberRules {
+        &self.handle.rules
     }
 
     pub(crate) fn runtime(&self) -> &Arc<Runtime<M>> {
         &self.handle.runtime
     }
 
-    pub(crate) fn new(runtime: Arc<Runtime<M>>, max_command_bytes: usize, has_hosts: bool) -> Self {
+    pub(crate) fn new(
+        runtime: Arc<Runtime<M>>,
+        max_command_bytes: usize,
+        inbox: Inbox,
+        rules: MemberRules,
+    ) -> Self {
         Self {
             handle: Arc::new(Handle {
                 runtime,
                 max_command_bytes,
-                has_hosts,
+                inbox,
+                rules,
             }),
         }
     }

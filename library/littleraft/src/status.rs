@@ -3,5 +3,3 @@
 pub use littleraft_core::{Campaign, IgnoreReason, RaftEvent, State, StepDown, VoteRejection};
 pub use littleraft_engine::event::{Event, Repair};
 pub use littleraft_node::{ApplyError, Follower, Status};
-
-pub use crate::client::probe::{PeerProbe, RemoteStatus};

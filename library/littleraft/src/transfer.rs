@@ -1,23 +1,18 @@
 //! Leadership transfers, which a follower forwards to its leader.
 
-use std::io::ErrorKind;
-
-use littleraft_core::{Codec, ReplicaId};
+use littleraft_core::ReplicaId;
 use littleraft_engine::error::TransferError;
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, TransferRequest};
 use littleraft_node::Status;
 
-use crate::client::request::{Failure, Request, decode_response};
 use crate::replica::Replica;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns
     /// the id of the new leader. Proposals are delayed during the transfer.
-    ///
-    /// A follower forwards the request to the leader, which requires
-    /// [`Cluster::request`](crate::Cluster::request).
+    /// A follower forwards the request to the leader.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
@@ -32,52 +27,18 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns an error if this replica cannot reach a leader, if the target is not eligible, or if
-    /// no other replica has become the leader after two election timeouts.
+    /// Returns an error if this replica has no leader, if the target is not eligible, or if
+    /// no other replica has become the leader after two or three election timeouts.
     pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
         let ((answer, pending), status) = (Responder::new(), self.status());
         let request = TransferRequest { to, answer };
-        match (status.leader, check_target(&status, to)) {
-            (None, _) => request
-                .answer
-                .send(Err(TransferError::NotLeader { leader: None })),
-            (_, Err(error)) => request.answer.send(Err(error)),
-            (Some(leader), _) if leader != status.id => {
-                self.forward_transfer(&status, leader, request)
-            }
-            _ => self
+        match check_target(&status, to) {
+            Ok(()) => self
                 .runtime()
                 .input(EngineInput::TransferLeadership(request)),
+            Err(error) => request.answer.send(Err(error)),
         }
         pending
-    }
-
-    /// A former leader forwards the request again. That ends, because each hop has a higher term.
-    fn forward_transfer(&self, status: &Status, leader: ReplicaId, request: TransferRequest) {
-        // The leader needs up to two election timeouts.
-        let timeout = 4 * status.election_timeout;
-        let (instance, to) = (status.membership().instance, request.to);
-        let encoded = Request::Transfer { instance, to }.encode_with(timeout);
-        let not_sent = TransferError::NotLeader {
-            leader: Some(leader),
-        };
-        let reply = move |response: std::io::Result<_>| {
-            request
-                .answer
-                .send(match response.and_then(decode_response) {
-                    Ok(Ok(leader)) => {
-                        ReplicaId::from_bytes(leader).or(Err(TransferError::TimedOut))
-                    }
-                    Ok(Err(Failure::Unknown(_))) => Err(TransferError::TimedOut),
-                    Ok(Err(_)) => Err(not_sent),
-                    Err(error) => Err(match error.kind() {
-                        ErrorKind::ConnectionRefused | ErrorKind::Unsupported => not_sent,
-                        _ => TransferError::TimedOut,
-                    }),
-                });
-        };
-        self.runtime()
-            .request(leader, encoded, timeout, Box::new(reply));
     }
 }
 
@@ -85,6 +46,7 @@ impl<M: RawStateMachine> Replica<M> {
 fn check_target(status: &Status, to: Option<ReplicaId>) -> Result<(), TransferError> {
     let members = status.membership();
     match to {
+        _ if status.leader.is_none() => Err(TransferError::NoLeader),
         Some(id) if members.is_witness(id) => Err(TransferError::Witness { id }),
         Some(id) if !members.is_voter(id) => Err(TransferError::NotAVoter { id }),
         None if members

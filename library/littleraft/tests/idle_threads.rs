@@ -5,8 +5,6 @@
 
 mod common;
 
-use std::time::Duration;
-
 use common::{Dir, Journal, members, outcome, stop, timing, until};
 use littleraft::Replica;
 
@@ -24,15 +22,10 @@ fn idle_replica_of_three_has_twelve_threads() {
             .members(members.clone())
             .data_dir(dir.0.join(id.to_string()))
             .timing(timing())
-            .bootstrap(|bootstrap| bootstrap.wait_for_all = true)
-            .options(|options| options.timeout = Duration::from_secs(2))
             .start(Journal::default)
             .expect("replica should start")
     };
-    // While they wait for the third member, the others probe each other.
-    let [first, second] = [1, 2].map(start);
-    outcome(first.read(|_| ())).expect_err("cluster should have no leader");
-    let replicas = [first, second, start(3)];
+    let replicas = [1, 2, 3].map(start);
     for replica in &replicas {
         until("a commit", || outcome(replica.propose("x".into())).ok());
     }

@@ -82,7 +82,8 @@ fn acknowledged_writes_survive_killed_processes() {
     };
 
     let mut processes = [0, 1, 2].map(start);
-    write(&mut processes[0]);
+    // Each process must have entered the cluster before another one is killed.
+    processes.iter_mut().for_each(&mut write);
     for index in 0..3 {
         processes[index] = None;
         write(&mut processes[(index + 1) % 3]);

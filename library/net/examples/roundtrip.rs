@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use littleraft_core::message::{Body, Forward};
-use littleraft_core::{Message, Proposal, ReplicaId};
+use littleraft_core::{MemberId, Message, Proposal};
 use littleraft_net::{Handler, Options, Tcp};
 
 const ROUNDS: usize = 21;
@@ -80,19 +80,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         let _ = player.tcp.set(tcp);
     }
     let forward = Forward {
-        process: 1,
         number: 1,
         proposal: Proposal::command(0, vec![7; 64].into()),
     };
     let message = Message {
         cluster: 1,
-        instance: None,
-        from: ReplicaId(1),
-        to: ReplicaId(2),
-        from_directory_id: 1,
-        bound_in: 0,
-        to_directory_id: None,
-        incarnation: 1,
+        from: MemberId::new(1, 1),
+        to: MemberId::new(2, 2),
+        process: 1,
         term: 1,
         body: Body::Forward(forward),
     };

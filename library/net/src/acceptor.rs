@@ -49,7 +49,6 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
         if swept_at.elapsed() >= sweep_interval {
             swept_at = Instant::now();
             shared.close_idle();
-            shared.connection_pool.close_idle(sweep_interval);
         }
         // Spawn at most one thread per iteration, because spawning is slow and the listen backlog
         // must not fill up in the meantime.

@@ -2,17 +2,17 @@
 //!
 //! The methods never block, so one thread can drive several attempts concurrently.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::event::PollFlags;
 use rustix::fd::BorrowedFd;
 
 use crate::Reason;
-use crate::call::{Channel, Dialed};
-use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body};
-use crate::link::Link;
+use crate::hello::{Greeting, HEAD_BYTES, HandshakeReply, answer_head, check_body};
+use crate::link::{Connection, Link};
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::tls::TLS_ERROR;
@@ -42,7 +42,7 @@ impl From<Reason> for HandshakeError {
 }
 
 pub(crate) struct Attempt {
-    pub dialed: Dialed,
+    pub connection: Connection,
     /// The greeting, which is pending until the connection is established.
     greeting: Option<Bytes>,
     /// The bytes of the answer received so far.
@@ -58,7 +58,7 @@ impl Attempt {
     ) -> Result<Self, HandshakeError> {
         let greeting = Greeting {
             endpoint: shared.id,
-            purpose: Purpose::Carry(link.class),
+            class: link.class,
         };
         // Create the TLS session first, because the first bytes must be sent immediately after
         // connecting.
@@ -67,9 +67,9 @@ impl Attempt {
             .as_ref()
             .map(|tls| tls.dial(&link.address))
             .transpose()?;
-        let stream = Stream::connect(target)?;
+        let stream = Arc::new(Stream::connect(target)?);
         Ok(Self {
-            dialed: Dialed { stream, session },
+            connection: Connection { stream, session },
             greeting: Some(greeting.encode()),
             answer: Vec::new(),
         })
@@ -77,18 +77,15 @@ impl Attempt {
 
     /// Makes as much progress as possible without blocking. Returns the answer once it is complete.
     pub(crate) fn advance(&mut self) -> Result<Option<HandshakeReply>, HandshakeError> {
-        if let Some(greeting) = &self.greeting {
-            if !self.dialed.stream.is_connected()? {
-                return Ok(None);
-            }
-            // The greeting is small enough to fit in the send buffer of a new socket.
-            self.dialed
-                .with_channel(|channel| channel.write_all(greeting))?;
-            self.greeting = None;
+        let stream = &*self.connection.stream;
+        if self.greeting.is_some() && !stream.is_connected()? {
+            return Ok(None);
         }
-        let answer = &mut self.answer;
-        self.dialed
-            .with_channel(|channel| read_answer(channel, answer))
+        let (greeting, answer) = (self.greeting.take(), &mut self.answer);
+        match &mut self.connection.session {
+            None => exchange(stream, greeting, answer),
+            Some(session) => exchange(session.over(stream), greeting, answer),
+        }
     }
 
     /// Returns whether the TCP connection is established.
@@ -103,15 +100,20 @@ impl Attempt {
         } else {
             PollFlags::OUT
         };
-        (self.dialed.stream.as_fd(), flags)
+        (self.connection.stream.as_fd(), flags)
     }
 }
 
-/// Appends the available bytes of the answer to `read`.
-fn read_answer(
-    channel: &mut dyn Channel,
+/// Sends the greeting if it is pending, and appends the available bytes of the answer to `read`.
+fn exchange(
+    mut channel: impl Read + Write,
+    greeting: Option<Bytes>,
     read: &mut Vec<u8>,
 ) -> Result<Option<HandshakeReply>, HandshakeError> {
+    if let Some(greeting) = greeting {
+        // The greeting is small enough to fit in the send buffer of a new socket.
+        channel.write_all(&greeting)?;
+    }
     loop {
         let mut bytes = HEAD_BYTES;
         if let Some((head, body)) = read.split_first_chunk::<HEAD_BYTES>() {

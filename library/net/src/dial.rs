@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -17,12 +17,7 @@ pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<(Connection, Endpoint
     let address = &link.address;
     let targets = resolve(address, || link.is_stopped())
         .map_err(|error| io::Error::other(format!("cannot resolve {address}: {error}")))?;
-    let (accepted, endpoint) = ParallelDial::new(link, shared, targets).run()?;
-    let connection = Connection {
-        stream: Arc::new(accepted.dialed.stream),
-        session: accepted.dialed.session,
-    };
-    Ok((connection, endpoint))
+    ParallelDial::new(link, shared, targets).run()
 }
 
 /// Resolves `address`, which happens on every dial. The lookup runs on its own thread because it

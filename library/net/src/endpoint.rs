@@ -16,7 +16,7 @@ use crate::inbound::Inbound;
 use crate::link::{Frame, Link};
 use crate::shared::{Shared, lock};
 use crate::wake::Waker;
-use crate::{BindError, ConnectionPool, Counts, Handler, Options, Tls, frame};
+use crate::{BindError, Counts, Handler, Options, Tls, frame};
 
 /// The listen backlog. A dialer that finds the backlog full retries only after a second.
 const BACKLOG: i32 = 4096;
@@ -28,7 +28,6 @@ pub struct Listener {
     sockets: Vec<TcpListener>,
     address: SocketAddr,
     options: Options,
-    connection_pool: Arc<ConnectionPool>,
     tls: Option<Tls>,
 }
 
@@ -46,16 +45,6 @@ impl Listener {
     #[must_use]
     pub fn secured_by(self, tls: Option<Tls>) -> Self {
         Self { tls, ..self }
-    }
-
-    /// Lets the endpoint close the idle connections of `connection_pool`, each of which would
-    /// otherwise occupy a thread on a peer.
-    #[must_use]
-    pub fn with_pool(self, connection_pool: Arc<ConnectionPool>) -> Self {
-        Self {
-            connection_pool,
-            ..self
-        }
     }
 
     /// Returns the first local address. If port 0 was requested, the address contains the port that
@@ -85,7 +74,6 @@ impl Listener {
             tls: self.tls,
             handler,
             peers: RwLock::default(),
-            connection_pool: self.connection_pool,
             inbound: Inbound::default(),
             acceptor: Waker::new()?,
             stopping: false.into(),
@@ -137,7 +125,6 @@ impl Tcp {
             sockets: vec![socket],
             address,
             options,
-            connection_pool: Arc::default(),
             tls: None,
         })
     }

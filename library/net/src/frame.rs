@@ -22,9 +22,9 @@ pub(crate) fn encode(message: &Message) -> Bytes {
     frame(message.bytes(), |out| message.encode(out))
 }
 
-/// Wraps a payload in a frame.
-pub(crate) fn wrap(payload: &[u8]) -> Bytes {
-    frame(payload.len(), |out| out.extend_from_slice(payload))
+/// Returns a frame with an empty payload.
+pub(crate) fn keepalive() -> Bytes {
+    frame(0, |_| {})
 }
 
 fn frame(payload_bytes: usize, put: impl FnOnce(&mut BytesMut)) -> Bytes {

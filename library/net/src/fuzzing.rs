@@ -9,8 +9,7 @@ use littleraft_core::message::MessageClass;
 
 use crate::frame::{self, End, Frames};
 use crate::hello::{
-    Greeting, HEAD_BYTES, HandshakeReply, Purpose, answer_head, check_body, check_version,
-    greeting_head,
+    Greeting, HEAD_BYTES, HandshakeReply, answer_head, check_body, check_version, greeting_head,
 };
 use crate::{Options, Reason};
 
@@ -39,7 +38,7 @@ pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, R
 pub fn greeting(endpoint: u64) -> Bytes {
     Greeting {
         endpoint,
-        purpose: Purpose::Carry(MessageClass::Urgent),
+        class: MessageClass::Urgent,
     }
     .encode()
 }

@@ -7,7 +7,7 @@ use littleraft_core::message::MessageClass;
 use crate::Reason;
 
 /// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 10;
+pub const WIRE_VERSION: u16 = 11;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
@@ -26,37 +26,10 @@ pub(crate) type EndpointId = u64;
 /// The dialer's handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
-    /// The dialer, or zero if it only sends requests.
+    /// The dialer.
     pub endpoint: EndpointId,
-    pub purpose: Purpose,
-}
-
-/// The purpose of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// The connection carries messages of this class.
-    Carry(MessageClass),
-    /// The connection carries requests and their responses.
-    Call,
-}
-
-impl Purpose {
-    fn code(self) -> u8 {
-        match self {
-            Self::Carry(class) => class as u8,
-            Self::Call => 3,
-        }
-    }
-
-    fn of_code(code: u8) -> Option<Self> {
-        Some(match code {
-            0 => Self::Carry(MessageClass::Urgent),
-            1 => Self::Carry(MessageClass::Bulk),
-            2 => Self::Carry(MessageClass::Snapshot),
-            3 => Self::Call,
-            _ => return None,
-        })
-    }
+    /// The class of the messages that the connection carries.
+    pub class: MessageClass,
 }
 
 /// The acceptor's handshake message.
@@ -70,7 +43,7 @@ impl Greeting {
     pub(crate) fn encode(self) -> Bytes {
         let mut body = BytesMut::new();
         body.put_u64_le(self.endpoint);
-        body.put_u8(self.purpose.code());
+        body.put_u8(self.class as u8);
         with_checksum(GREETING, WIRE_VERSION, &body)
     }
 
@@ -79,8 +52,13 @@ impl Greeting {
             return Err(Reason::Foreign);
         }
         let endpoint = body.get_u64_le();
-        let purpose = Purpose::of_code(body.get_u8()).ok_or(Reason::Foreign)?;
-        Ok(Self { endpoint, purpose })
+        let class = match body.get_u8() {
+            0 => MessageClass::Urgent,
+            1 => MessageClass::Bulk,
+            2 => MessageClass::Snapshot,
+            _ => return Err(Reason::Foreign),
+        };
+        Ok(Self { endpoint, class })
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
 
 use littleraft_core::message::MessageClass;
 
@@ -18,14 +17,10 @@ pub(crate) struct Inbound {
 
 struct Connection {
     stream: Arc<Stream>,
-    /// Whether the greeting has been received.
-    has_greeted: bool,
-    /// The peer and message class, if this is a peer connection.
+    /// The peer and message class, once the greeting has been received.
     sender: Option<(EndpointId, MessageClass)>,
     /// Whether the connection has carried a message.
     is_used: bool,
-    /// When a connection for requests sent its last response, unless it has a new request.
-    idle_since: Option<Instant>,
 }
 
 impl Inbound {
@@ -33,49 +28,18 @@ impl Inbound {
     pub(crate) fn begin(&self, number: u64, stream: Arc<Stream>) {
         let connection = Connection {
             stream,
-            has_greeted: false,
             sender: None,
             is_used: false,
-            idle_since: None,
         };
         lock(&self.connections).insert(number, connection);
     }
 
-    /// Records the greeting of a connection for requests. Above `limit` such connections, closes
-    /// the one that has been idle for the longest time, and returns `false` if none is idle.
-    pub(crate) fn add_caller(&self, number: u64, limit: usize) -> bool {
-        let mut connections = lock(&self.connections);
-        if let Some(connection) = connections.get_mut(&number) {
-            connection.has_greeted = true;
-        }
-        let callers = connections
-            .values()
-            .filter(|one| one.has_greeted && one.sender.is_none());
-        if callers.count() <= limit {
-            return true;
-        }
-        let idle = connections
-            .iter()
-            .filter_map(|(number, one)| Some((one.idle_since?, *number)));
-        let oldest = idle
-            .min()
-            .and_then(|(_, number)| connections.remove(&number));
-        oldest.inspect(close).is_some()
-    }
-
-    /// Records whether a connection for requests is waiting for its next request.
-    pub(crate) fn set_idle(&self, number: u64, is_idle: bool) {
-        if let Some(connection) = lock(&self.connections).get_mut(&number) {
-            connection.idle_since = is_idle.then(Instant::now);
-        }
-    }
-
-    /// Records the greeting of a connection for messages. Above `limit` such connections, closes the
-    /// oldest one that has carried no message, which may be this one.
+    /// Records a connection's greeting. Above `limit` established connections, closes the oldest
+    /// one that has carried no message, which may be this one.
     pub(crate) fn add_peer(&self, number: u64, sender: (EndpointId, MessageClass), limit: usize) {
         let mut connections = lock(&self.connections);
         if let Some(connection) = connections.get_mut(&number) {
-            (connection.sender, connection.has_greeted) = (Some(sender), true);
+            connection.sender = Some(sender);
         }
         let peers = connections.values().filter(|one| one.sender.is_some());
         let excess = peers.clone().count().saturating_sub(limit);

@@ -60,7 +60,7 @@ impl Keepalive {
             self.next = now + self.interval;
             if link.is_idle() {
                 link.send(Frame {
-                    bytes: crate::frame::wrap(&[]),
+                    bytes: crate::frame::keepalive(),
                     pipelined: false,
                     is_connection_bound: false,
                 });

@@ -26,17 +26,14 @@
 //! To read the source, start with the API in `endpoint.rs`. Messages are sent by `peers.rs`,
 //! `link.rs` and `writer.rs`, and received by `acceptor.rs` and `reader.rs`.
 //! `pending_connections.rs`, `handshakes.rs` and `inbound.rs` track accepted connections.
-//! `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs` establish connections.
-//! `connection_pool.rs` and `call.rs` send requests, and `tls.rs` implements encryption.
-//! `stream.rs` wraps a socket, and `platform.rs` contains the platform-specific code. `FORMAT.md`
-//! specifies the wire format.
+//! `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs` establish connections, and `tls.rs`
+//! implements encryption. `stream.rs` wraps a socket, and `platform.rs` contains the
+//! platform-specific code. `FORMAT.md` specifies the wire format.
 
 #![forbid(unsafe_code)]
 
 mod acceptor;
 mod attempt;
-mod call;
-mod connection_pool;
 mod dial;
 mod endpoint;
 mod error;
@@ -67,8 +64,6 @@ pub mod trust;
 mod wake;
 mod writer;
 
-pub use call::Caller;
-pub use connection_pool::ConnectionPool;
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;

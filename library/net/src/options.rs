@@ -36,10 +36,7 @@ pub struct Options {
     /// The time after which a dialer's reply in the TLS handshake is overdue. It applies only while
     /// `max_handshakes` is reached.
     pub handshake_round_trip: Duration,
-    /// The maximum number of incoming request connections. An additional one replaces an idle
-    /// connection, or else is rejected.
-    pub max_callers: usize,
-    /// The maximum number of incoming connections for messages, and of addresses to send to.
+    /// The maximum number of incoming connections, and of addresses to send to.
     pub max_peers: usize,
     /// The time after which the connections to an unused address are closed. An incoming connection
     /// is closed after three times as long without data, because its host may have failed.
@@ -63,7 +60,6 @@ impl Default for Options {
             max_backoff: Duration::from_millis(500),
             max_handshakes: 64,
             handshake_round_trip: Duration::from_millis(25),
-            max_callers: 256,
             max_peers: 512,
             idle_timeout: Duration::from_secs(10),
         }

@@ -15,7 +15,7 @@ use littleraft_core::Backoff;
 use crate::Reason;
 use crate::attempt::{Attempt, HandshakeError};
 use crate::hello::{EndpointId, HandshakeReply};
-use crate::link::Link;
+use crate::link::{Connection, Link};
 use crate::shared::Shared;
 
 /// The reason why no connection was established.
@@ -63,8 +63,8 @@ impl<'a> ParallelDial<'a> {
         }
     }
 
-    /// Returns the first attempt that is accepted, and the endpoint that has accepted it.
-    pub(crate) fn run(mut self) -> Result<(Attempt, EndpointId), DialError> {
+    /// Returns the first connection that is accepted, and the endpoint that has accepted it.
+    pub(crate) fn run(mut self) -> Result<(Connection, EndpointId), DialError> {
         let begin = Instant::now();
         loop {
             if self.next().is_some_and(|next| next <= Instant::now()) {
@@ -115,11 +115,13 @@ impl<'a> ParallelDial<'a> {
         }
     }
 
-    /// Advances all attempts and returns the first one that is accepted.
-    fn advance(&mut self) -> Option<(Attempt, EndpointId)> {
+    /// Advances all attempts and returns the first connection that is accepted.
+    fn advance(&mut self) -> Option<(Connection, EndpointId)> {
         for mut attempt in mem::take(&mut self.attempts) {
             match attempt.advance() {
-                Ok(Some(HandshakeReply::Welcome(endpoint))) => return Some((attempt, endpoint)),
+                Ok(Some(HandshakeReply::Welcome(endpoint))) => {
+                    return Some((attempt.connection, endpoint));
+                }
                 Ok(Some(HandshakeReply::Rejected(text))) => {
                     self.failed(Reason::ByPeer(text).into())
                 }

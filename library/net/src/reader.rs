@@ -8,10 +8,10 @@ use std::time::Instant;
 
 use littleraft_core::{Codec, Message};
 
-use crate::frame::{self, End, Frames};
+use crate::frame::{End, Frames};
 use crate::handshakes::Handshake;
 use crate::hello::{
-    Greeting, HEAD_BYTES, HandshakeReply, Purpose, check_body, check_version, greeting_head,
+    Greeting, HEAD_BYTES, HandshakeReply, check_body, check_version, greeting_head,
 };
 use crate::keepalive::{Acknowledging, READ_TIMEOUT};
 use crate::shared::Shared;
@@ -54,30 +54,23 @@ fn handle_connection(
             return reject(stream, shared, reason);
         }
     };
-    // From now on, the connection counts against the peer or caller limit instead of the handshake
-    // limit.
+    // From now on, the connection counts against the peer limit instead of the handshake limit.
     socket.end();
-    let (inbound, options) = (&shared.inbound, &shared.options);
-    match greeting.purpose {
-        Purpose::Call if !inbound.add_caller(number, options.max_callers) => {
-            let limit = options.max_callers;
-            let text =
-                format!("too many request connections (limit: {limit}); try another replica");
-            drop(channel.write_all(&HandshakeReply::Rejected(text).encode()));
-        }
-        Purpose::Call => answer_calls(number, stream, channel, shared),
-        Purpose::Carry(class) => {
-            inbound.add_peer(number, (greeting.endpoint, class), options.max_peers);
-            serve(number, stream, channel, shared);
-        }
-    }
+    let (sender, limit) = (
+        (greeting.endpoint, greeting.class),
+        shared.options.max_peers,
+    );
+    shared.inbound.add_peer(number, sender, limit);
+    serve(number, stream, channel, shared);
 }
 
 /// Completes the handshake with a peer and reads its messages.
 fn serve(number: u64, stream: &Stream, mut channel: impl Read + Write, shared: &Shared) {
-    if !welcome(stream, &mut channel, shared) {
+    let welcome = HandshakeReply::Welcome(shared.id).encode();
+    if channel.write_all(&welcome).is_err() {
         return;
     }
+    stream.set_read_timeout(READ_TIMEOUT);
     shared.dial_now();
     let mut channel = Acknowledging::new(channel, &shared.options);
     if let End::Fault(reason) = read_frames(number, &mut channel, shared) {
@@ -87,31 +80,6 @@ fn serve(number: u64, stream: &Stream, mut channel: impl Read + Write, shared: &
     // The next dial shows whether the peer has crashed.
     shared.inbound.ended(number);
     shared.dial_now();
-}
-
-/// Serves the requests on a connection sequentially.
-fn answer_calls(number: u64, stream: &Stream, mut channel: impl Read + Write, shared: &Shared) {
-    if !welcome(stream, &mut channel, shared) {
-        return;
-    }
-    let mut frames = Frames::new(&shared.options);
-    let fault = loop {
-        match frames.next(&mut channel) {
-            Ok(request) => {
-                shared.inbound.set_idle(number, false);
-                let reply = shared.handler.call(request);
-                let reply = reply.map(|reply| channel.write_all(&frame::wrap(&reply)));
-                if !matches!(reply, Some(Ok(()))) {
-                    return;
-                }
-                shared.inbound.set_idle(number, true);
-            }
-            Err(End::Fault(reason)) => break reason,
-            Err(End::Closed) => return,
-        }
-    };
-    shared.faults.fetch_add(1, Ordering::Relaxed);
-    reject(stream, shared, fault);
 }
 
 struct EndOnDrop<'a> {
@@ -129,15 +97,12 @@ fn reject(stream: &Stream, shared: &Shared, reason: Reason) {
     let address = stream.peer_addr();
     shared.reject(Rejection {
         side: Side::Accepting,
-        address: address.map_or_else(|| "a closed connection".into(), |it| it.to_string()),
+        address: address.map_or_else(
+            || "a closed connection".into(),
+            |address| address.to_string(),
+        ),
         reason,
     });
-}
-
-fn welcome(stream: &Stream, channel: &mut impl Write, shared: &Shared) -> bool {
-    let answer = HandshakeReply::Welcome(shared.id);
-    stream.set_read_timeout(READ_TIMEOUT);
-    channel.write_all(&answer.encode()).is_ok()
 }
 
 fn read_frames(number: u64, channel: &mut impl Read, shared: &Shared) -> End {

@@ -7,14 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use littleraft_core::Message;
 
 use crate::hello::EndpointId;
 use crate::inbound::Inbound;
 use crate::peers::Peer;
 use crate::wake::Waker;
-use crate::{ConnectionPool, Options, Rejection, Side, Tls};
+use crate::{Options, Rejection, Side, Tls};
 
 /// Receives an endpoint's messages and events. The endpoint invokes the handler on its own threads,
 /// without holding any of its locks.
@@ -35,13 +34,6 @@ pub trait Handler: Send + Sync + 'static {
     /// refuses new ones, so its process has probably ended. Called repeatedly while that is the case.
     fn crashed(&self, address: &str) {
         let _ = address;
-    }
-
-    /// Handles a request. This method may block until the request
-    /// completes. Returning `None` closes the connection.
-    fn call(&self, request: Bytes) -> Option<Bytes> {
-        let _ = request;
-        None
     }
 
     /// Reports a rejected connection or message, so that it can be logged.
@@ -70,7 +62,6 @@ pub(crate) struct Shared {
     pub tls: Option<Tls>,
     pub handler: Arc<dyn Handler>,
     pub peers: RwLock<BTreeMap<String, Peer>>,
-    pub connection_pool: Arc<ConnectionPool>,
     pub inbound: Inbound,
     pub acceptor: Waker,
     pub stopping: AtomicBool,

@@ -5,7 +5,6 @@
 //! timeout, and on macOS, setting a timeout fails once the peer has disconnected.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::mem::MaybeUninit;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -65,12 +64,6 @@ impl Stream {
     pub(crate) fn is_connected(&self) -> io::Result<bool> {
         let is_ready = self.poll(PollFlags::OUT, Duration::ZERO)?;
         self.socket.take_error()?.map_or(Ok(is_ready), Err)
-    }
-
-    /// Returns whether the connection is open and has nothing to read.
-    pub(crate) fn is_idle(&self) -> bool {
-        let peeked = self.socket.peek(&mut [MaybeUninit::uninit()]);
-        peeked.is_err_and(|error| is_retryable(&error))
     }
 
     /// Returns whether data has arrived that was not read yet.

@@ -195,7 +195,7 @@ impl Tls {
             .map_err(unusable)?
             .with_client_cert_verifier(trust.in_clients().map_err(unusable)?);
         let mut config = builder.with_single_cert(own, key).map_err(unusable_key)?;
-        // A caller treats unsolicited data as the end of the connection.
+        // Sessions cannot be resumed, because each connection has its own configuration.
         config.send_tls13_tickets = 0;
         Ok(config)
     }
@@ -364,8 +364,8 @@ mod tests {
 
     use super::*;
 
-    /// A session updates its keys after several million messages. The acceptor must not respond,
-    /// because a caller would treat the response as the end of the connection.
+    /// A session updates its keys after several million messages. It must not depend on a response,
+    /// because the dialer decrypts nothing after the handshake.
     #[test]
     fn key_update_needs_no_response() {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
@@ -391,8 +391,7 @@ mod tests {
                 channel.read_exact(&mut received[..3]).unwrap();
                 channel.write_all(b"!").unwrap();
                 channel.read_exact(&mut received[3..]).unwrap();
-                drop(channel);
-                (received, stream)
+                received
             }
         });
         let stream = Stream::new(TcpStream::connect(address).unwrap()).unwrap();
@@ -404,8 +403,6 @@ mod tests {
         session.0.refresh_traffic_keys().unwrap();
         let sealed = session.seal(b"two");
         (&stream).write_all(&sealed).unwrap();
-        let (received, _open) = acceptor.join().unwrap();
-        assert_eq!(&received, b"onetwo");
-        assert!(stream.is_idle());
+        assert_eq!(&acceptor.join().unwrap(), b"onetwo");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::*;
-use littleraft_core::Message;
+use littleraft_core::{MemberId, Message};
 use littleraft_net::{BindError, Handler, Options, Tcp};
 
 #[test]
@@ -20,6 +20,20 @@ fn message_and_reply_are_delivered() {
     assert_eq!(two.recorder.wait_messages(1), [read(1, 2, 11)]);
     two.send(&one.address, read(2, 1, 12));
     assert_eq!(one.recorder.wait_messages(1), [read(2, 1, 12)]);
+}
+
+/// A replica that is joining has no cluster yet, and only the address of its recipient.
+#[test]
+fn message_without_cluster_or_recipient_is_delivered() {
+    let (one, two) = pair(Options::default());
+    let message = Message {
+        cluster: 0,
+        to: MemberId::new(0, 0),
+        term: 0,
+        ..read(1, 2, 1)
+    };
+    one.send(&two.address, message.clone());
+    assert_eq!(two.recorder.wait_messages(1), [message]);
 }
 
 #[test]
@@ -292,8 +306,8 @@ impl Way {
             stream.set_nonblocking(false).unwrap();
             let mut greeting = [0; 21];
             stream.read_exact(&mut greeting).unwrap();
-            const PURPOSE: usize = 16;
-            match greeting[PURPOSE] {
+            const CLASS: usize = 16;
+            match greeting[CLASS] {
                 0 => next = Some(Held { stream, greeting }),
                 _ => self.silent.push(stream),
             }

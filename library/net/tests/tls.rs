@@ -6,10 +6,11 @@ mod common;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::{fs, thread};
 
 use bytes::Bytes;
-use littleraft_net::{Caller, Options, Tls};
+use littleraft_net::{Options, Tls};
 
 use authority::{Authority, Issued, Side};
 use common::*;
@@ -133,15 +134,23 @@ fn rotated_certificates_apply_to_new_connections() {
     let own = before.issue("own");
     let one = listen().secured_by(tls(&own, &before));
     let one = start(one);
-    let old = tls(&before.issue("client"), &before);
-    let new = tls(&after.issue("client"), &after);
-    Caller::dial(&one.address, TIMEOUT, old.as_ref()).unwrap();
-    assert!(Caller::dial(&one.address, TIMEOUT, new.as_ref()).is_err());
+    let (old, new) = pair(
+        tls(&before.issue("old"), &before),
+        tls(&after.issue("new"), &after),
+    );
+    old.send(&one.address, read(2, 1, 1));
+    one.recorder.wait_messages(1);
+    new.send(&one.address, read(3, 1, 2));
+    new.recorder.wait_rejection("a CA that this replica trusts");
     let issued = after.issue("own");
     fs::copy(issued.certificate, &own.certificate).unwrap();
     fs::copy(issued.key, &own.key).unwrap();
     fs::copy(after.certificate(), before.certificate()).unwrap();
-    Caller::dial(&one.address, TIMEOUT, new.as_ref()).unwrap();
+    until("the new peer's message arrives", || {
+        new.send(&one.address, read(3, 1, 3));
+        one.recorder
+            .with(|record| record.messages.contains(&read(3, 1, 3)))
+    });
 }
 
 #[test]
@@ -149,17 +158,15 @@ fn revocation_file_without_crl_is_rejected() {
     let folder = Folder::new("revoked");
     let ours = Authority::new(&folder.0);
     let own = tls(&ours.issue("own"), &ours);
-    let one = start(listen().secured_by(own.clone()));
-    let wrong = own.map(|it| it.refuse_revoked(ours.certificate()));
-    let error = Caller::dial(&one.address, TIMEOUT, wrong.as_ref())
-        .err()
-        .unwrap();
+    let wrong = own.map(|tls| tls.refuse_revoked(ours.certificate()));
+    let handler = Arc::new(Recorder::default());
+    let error = listen().secured_by(wrong).start(handler).unwrap_err();
     assert!(error.to_string().contains("contains no CRL"), "{error}");
 }
 
 /// A dialer whose traffic the test relays to an endpoint.
 struct Relayed {
-    dialer: thread::JoinHandle<bool>,
+    _dialer: End,
     near: TcpStream,
     /// The dialer's first message.
     client_hello: Vec<u8>,
@@ -169,7 +176,14 @@ impl Relayed {
     fn dial(tls: Option<Tls>) -> Self {
         let relay = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = relay.local_addr().unwrap().to_string();
-        let dialer = thread::spawn(move || Caller::dial(&address, TIMEOUT, tls.as_ref()).is_ok());
+        let options = Options {
+            idle_timeout: NEVER,
+            ..patient()
+        };
+        let dialer = start(listen_with(options).secured_by(tls));
+        // The relay accepts only one connection, which may be for either class.
+        dialer.send(&address, read(2, 1, 1));
+        dialer.send(&address, append(2, 1, 1, Bytes::new()));
         let (mut near, _) = relay.accept().unwrap();
         let mut client_hello = vec![0; 5];
         near.read_exact(&mut client_hello).unwrap();
@@ -177,23 +191,21 @@ impl Relayed {
         let mut rest = (&near).take(length.into());
         rest.read_to_end(&mut client_hello).unwrap();
         Self {
-            dialer,
+            _dialer: dialer,
             near,
             client_hello,
         }
     }
 
-    /// Relays all remaining traffic. Returns whether the dialer was accepted.
-    fn finish(self, far: &TcpStream) -> bool {
-        let carry = |mut from: &TcpStream, mut to: &TcpStream| {
-            let _ = io::copy(&mut from, &mut to);
-            let _ = to.shutdown(Shutdown::Both);
-        };
-        thread::scope(|threads| {
-            threads.spawn(|| carry(&self.near, far));
-            carry(far, &self.near);
-        });
-        self.dialer.join().unwrap()
+    /// Relays all remaining traffic in the background.
+    fn relay(&self, far: &TcpStream) {
+        for (from, to) in [(&self.near, far), (far, &self.near)] {
+            let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+            thread::spawn(move || {
+                let _ = io::copy(&mut from, &mut to);
+                to.shutdown(Shutdown::Both)
+            });
+        }
     }
 }
 
@@ -221,7 +233,8 @@ fn flood_from_same_address_spares_active_handshake() {
     let places = 1..Options::default().max_handshakes;
     let _others: Vec<_> = places.map(|_| answered()).collect();
     let _flood = flood(&one.address, &[&honest.client_hello]);
-    assert!(honest.finish(&far));
+    honest.relay(&far);
+    one.recorder.wait_messages(1);
 }
 
 /// Dialers that stall after a valid first message must not keep their slots.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use common::*;
 use littleraft_core::Codec;
-use littleraft_net::{Caller, ConnectionPool, Options, WIRE_VERSION};
+use littleraft_net::{Options, WIRE_VERSION};
 
 /// A short timeout. A test sets only the timeout that it checks, because a short one can also end a
 /// valid handshake on a loaded host.
@@ -53,11 +53,11 @@ fn is_welcomed(stream: &mut TcpStream) {
 fn ends(mut stream: TcpStream) {
     if let Err(error) = stream.set_read_timeout(Some(TIMEOUT)) {
         // macOS rejects socket options once the connection has been reset.
-        assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
     }
     let mut rest = Vec::new();
     if let Err(error) = stream.read_to_end(&mut rest) {
-        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     }
 }
 
@@ -253,21 +253,6 @@ fn unused_connections_are_bounded() {
     wait_until_closed(&unused, 50 - 32);
     used.write_all(&frame(&read(1, 2, 2).to_bytes())).unwrap();
     two.recorder.wait_messages(2);
-}
-
-#[test]
-fn request_beyond_the_caller_limit_is_not_delivered() {
-    let options = Options {
-        max_callers: 1,
-        ..Options::default()
-    };
-    let two = start(listen_with(options));
-    let _caller = Caller::dial(&two.address, TIMEOUT, None).unwrap();
-    let rejected = ConnectionPool::new(None)
-        .request(&two.address, b"request", TIMEOUT)
-        .unwrap_err();
-    assert_eq!(rejected.kind(), ErrorKind::ConnectionRefused);
-    assert!(rejected.to_string().contains("(limit: 1)"), "{rejected}");
 }
 
 /// The dialer's host may have failed without closing the connection.

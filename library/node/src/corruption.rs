@@ -12,8 +12,6 @@ pub enum Corruption {
     Log(String),
     /// A snapshot or the state of a durable state machine is missing or corrupt.
     State(String),
-    /// The log is empty, and was created for the wrong cluster.
-    WrongCluster,
 }
 
 impl Corruption {
@@ -23,7 +21,6 @@ impl Corruption {
         match reason {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),
             StopReason::CorruptState(text) => Some(Self::State(text.to_string())),
-            StopReason::WrongCluster => Some(Self::WrongCluster),
             _ => None,
         }
     }
@@ -47,7 +44,6 @@ impl Corruption {
         match self {
             Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
             Self::State(text) => StopReason::CorruptState(text.as_str().into()),
-            Self::WrongCluster => StopReason::WrongCluster,
         }
     }
 }
@@ -56,7 +52,6 @@ impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Log(text) | Self::State(text) => f.write_str(text),
-            Self::WrongCluster => f.write_str("its data directory was empty"),
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The inputs of a running node.
+//! The inputs of a node.
 
+use littleraft_core::Member;
 use littleraft_engine::error::StopReason;
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, Scheduler};
@@ -7,10 +8,12 @@ use littleraft_engine::{EngineInput, Scheduler};
 use crate::corruption::Corruption;
 use crate::jobs::Job;
 
-/// An input to a running node.
+/// An input to a node.
 pub enum NodeInput<M: RawStateMachine> {
     /// An input to its engine.
     Engine(EngineInput<M>),
+    /// Gives an idle replica the initial members of its cluster.
+    Initialize(Vec<Member>),
     /// Stops the engine for this reason, after a leader has transferred leadership.
     Stop(StopReason),
     /// A read has found corruption in old data, without which the replica can keep serving. The

@@ -11,12 +11,8 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 /// [`Finished`](crate::NodeInput::Finished), and the node does not start it again until then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Job {
-    /// Run [`MemberFileWriter::record`](crate::repair::MemberFileWriter::record).
+    /// Run [`MemberFileWriter::record`](crate::MemberFileWriter::record).
     RecordMembers,
-    /// Run [`Bootstrap::check_cluster`](crate::bootstrap::Bootstrap::check_cluster).
-    CheckCluster,
-    /// Run [`others_form_majority`](crate::others_form_majority). The job is complete once they do.
-    AwaitMajority,
     /// Release the resources of an incoming snapshot whose sender has stopped.
     PauseSnapshot,
 }

@@ -4,36 +4,30 @@
 //! simulator drives the same node in virtual time, and the offline tools share its files. The items
 //! of this crate may change in any release.
 //!
-//! To read the source, start with `lifecycle.rs` and `running.rs`. `bootstrap` finds the cluster,
-//! `repair` restores lost data, `status` publishes the status, and `storage` adapts the write-ahead
-//! log.
+//! To read the source, start with `lifecycle` and `running.rs`. `join` finds the cluster and
+//! repairs lost data, `status` publishes the status, and `storage` adapts the write-ahead log.
 
 pub mod clock;
-pub mod pool;
+pub mod job_queue;
 
-mod bootstrap;
 mod corruption;
 mod input;
 mod jobs;
+mod join;
 mod lifecycle;
-mod peer;
 mod random;
-mod repair;
 mod running;
 mod staging;
 mod status;
 mod storage;
 
-pub use bootstrap::{Bootstrap, BootstrapCheck, Directory, ForeignPeers, Settings};
 pub use corruption::Corruption;
 pub use input::NodeInput;
 pub use jobs::Job;
+pub use join::repair::{MemberFile, MemberFileWriter, RepairError, RepairOptions, Repairer};
+pub use join::{BootstrapCheck, Mode, Settings};
 pub use lifecycle::{Host, Node, Step};
-pub use peer::{Demotion, PeerReply, SLOW_PROBE};
 pub use random::random;
-pub use repair::{
-    MemberFile, MemberFileWriter, Peers, RepairError, RepairOptions, Repairer, others_form_majority,
-};
 pub use running::Running;
 pub use staging::staged;
 pub use status::{ApplyError, Follower, SharedStatus, Status};

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_core::{Input, InstanceId, Now};
+use littleraft_core::message::Body;
+use littleraft_core::{Input, Now, State};
 use littleraft_engine::error::StopReason;
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Engine, EngineInput, EngineOutputs, FileWork, Scheduler};
 
-use crate::bootstrap::ForeignPeers;
 use crate::corruption::Corruption;
 use crate::input::NodeInput;
 use crate::jobs::{Job, JobTimer};
+use crate::join::admission;
 use crate::status::SharedStatus;
 
 /// The maximum time that a stopping leader waits for a leadership transfer, because there may be no
@@ -19,8 +20,6 @@ use crate::status::SharedStatus;
 const TRANSFER_MAX: Duration = Duration::from_millis(500);
 /// The longest interval at which an incomplete job is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The time for which requests for a job are collected, so that a peer cannot keep it running.
-const REQUEST_DELAY: Duration = Duration::from_millis(100);
 /// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
 /// sender's own timeout is shorter.
 const ABANDONED: Duration = Duration::from_secs(120);
@@ -32,45 +31,33 @@ pub struct Running<M: RawStateMachine> {
     pub engine: Engine<M>,
     scheduler: Scheduler<M>,
     status: Arc<SharedStatus>,
-    foreign_peers: ForeignPeers,
+    is_self_healing: bool,
     /// The timers of the jobs that this node has.
     timers: Vec<JobTimer>,
     /// The corruption whose repair waits until the other members form a majority.
     unreadable: Option<Corruption>,
-    /// The membership version and the instance id for which the member file was last updated.
-    recorded: Option<(u64, Option<InstanceId>)>,
+    /// The membership version for which the member file was last updated.
+    recorded: Option<u64>,
     /// The reason of a requested stop, and the deadline of its leadership transfer.
     stopping: Option<(StopReason, u64)>,
 }
 
 impl<M: RawStateMachine> Running<M> {
-    pub(crate) fn new(
-        now: Now,
-        engine: Engine<M>,
-        status: Arc<SharedStatus>,
-        foreign_peers: ForeignPeers,
-        is_self_healing: bool,
-    ) -> Self {
+    pub(crate) fn new(engine: Engine<M>, status: Arc<SharedStatus>, is_self_healing: bool) -> Self {
         let mut timers = vec![JobTimer::new(Job::PauseSnapshot, RETRY_MAX)];
         if is_self_healing {
             timers.push(JobTimer::new(Job::RecordMembers, RETRY_MAX));
-            timers.push(JobTimer::new(Job::CheckCluster, RETRY_MAX));
-            timers.push(JobTimer::new(Job::AwaitMajority, RETRY_MAX));
         }
-        let mut running = Self {
+        Self {
             engine,
             scheduler: Scheduler::default(),
             status,
-            foreign_peers,
+            is_self_healing,
             timers,
             unreadable: None,
             recorded: None,
             stopping: None,
-        };
-        if running.engine.raft().last().index == 0 {
-            running.schedule(now, Job::CheckCluster, RETRY_MAX);
         }
-        running
     }
 
     /// Returns the monotonic time at which [`step`](Self::step) must be called without an input.
@@ -93,8 +80,14 @@ impl<M: RawStateMachine> Running<M> {
         now: Now,
         inputs: impl IntoIterator<Item = NodeInput<M>>,
     ) -> EngineOutputs<M> {
-        let mut others = Vec::new();
+        let (mut others, mut joins) = (Vec::new(), Vec::new());
         let for_engine = inputs.into_iter().filter_map(|input| match input {
+            NodeInput::Engine(EngineInput::Raft(Input::Message(message)))
+                if matches!(message.body, Body::Join(_) | Body::JoinReply(_)) =>
+            {
+                joins.push(*message);
+                None
+            }
             NodeInput::Engine(input) => Some(input),
             other => {
                 others.push(other);
@@ -103,7 +96,10 @@ impl<M: RawStateMachine> Running<M> {
         });
         self.scheduler.step(&mut self.engine, now, for_engine);
         others.into_iter().for_each(|input| self.handle(now, input));
-        let outputs = self.engine.take_outputs(now);
+        let answer = |message| admission::answer(&mut self.engine, now, message);
+        let replies = Vec::from_iter(joins.into_iter().flat_map(answer));
+        let mut outputs = self.engine.take_outputs(now);
+        outputs.messages.extend(replies.into_iter().map(Box::new));
         if outputs
             .files
             .iter()
@@ -121,18 +117,19 @@ impl<M: RawStateMachine> Running<M> {
     /// # Errors
     /// Returns the reason for which the driver must [stop the engine](crate::Node::stop_engine).
     pub fn publish(&mut self, now: Now, outputs: EngineOutputs<M>) -> Result<Vec<Job>, StopReason> {
-        let (engine, raft) = (&self.engine, self.engine.raft());
-        self.status
-            .update(raft, engine.rejected_by(), engine.time_ahead());
+        self.status.update(&self.engine);
         outputs.events.iter().for_each(|it| self.status.emit(it));
         outputs.ended.wake_all();
-        let latest = (raft.membership().version, raft.instance());
+        let latest = self.engine.raft().membership().version;
         if self.recorded.replace(latest) != Some(latest) {
             self.schedule(now, Job::RecordMembers, Duration::ZERO);
         }
-        for address in outputs.foreign_peers {
-            self.foreign_peers.add(address);
-            self.schedule(now, Job::CheckCluster, REQUEST_DELAY);
+        // A repair takes this replica out of service.
+        if let Some(found) = self
+            .unreadable
+            .take_if(|_| self.is_self_healing && self.engine.others_form_majority())
+        {
+            self.begin_stop(now, found.stop_reason());
         }
         if let Some(reason) = outputs.stop.or_else(|| self.poll_stop(now)) {
             return Err(reason);
@@ -153,28 +150,22 @@ impl<M: RawStateMachine> Running<M> {
         match input {
             NodeInput::Engine(_) => unreachable!("scheduler should receive the engine's inputs"),
             NodeInput::Stop(reason) => self.begin_stop(now, reason),
-            NodeInput::Unreadable(corruption) => self.postpone_repair(now, corruption),
+            NodeInput::Unreadable(corruption) => self.postpone_repair(corruption),
+            NodeInput::Initialize(_) => {}
             NodeInput::Finished(job, is_complete) => {
                 self.timer(job)
                     .for_each(|it| it.finished(now.monotonic, is_complete));
-                if let (Job::AwaitMajority, true, Some(found)) =
-                    (job, is_complete, &self.unreadable)
-                {
-                    self.begin_stop(now, found.stop_reason());
-                }
             }
         }
     }
 
-    /// A repair takes this replica out of service, and needs a majority of the other members.
-    fn postpone_repair(&mut self, now: Now, corruption: Corruption) {
+    fn postpone_repair(&mut self, corruption: Corruption) {
         if self.unreadable.is_none() {
             self.status.observer.warn(format!(
                 "found corruption in old data: {corruption}; this member keeps serving, and needs \
                  a repair once the other members form a majority"
             ));
             self.unreadable = Some(corruption);
-            self.schedule(now, Job::AwaitMajority, Duration::ZERO);
         }
     }
 
@@ -190,18 +181,17 @@ impl<M: RawStateMachine> Running<M> {
     /// Transfers leadership, so that the followers do not have to wait for an election timeout.
     fn begin_stop(&mut self, now: Now, reason: StopReason) {
         let raft = self.engine.raft();
-        let is_unused = raft.last().index == 0 && raft.leader().is_none();
         match &mut self.stopping {
-            // A leader has been found since the check.
-            _ if reason == StopReason::WrongCluster && !is_unused => {}
             // A failure takes precedence, because it must be reported.
             Some((earlier @ StopReason::Requested, _)) => *earlier = reason,
             Some(_) => {}
             None => {
                 let wait = raft.config().timing.election.min(TRANSFER_MAX);
                 self.stopping = Some((reason, now.monotonic + wait.as_nanos() as u64));
-                let transfer = Input::TransferLeadership(None);
-                self.engine.step(now, EngineInput::Raft(transfer));
+                if raft.state() == State::Leader {
+                    let transfer = Input::TransferLeadership(None);
+                    self.engine.step(now, EngineInput::Raft(transfer));
+                }
             }
         }
     }

@@ -14,7 +14,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum RecoverError {
     /// The directory contains no replica data.
-    #[error("{} contains no replica data; specify the data directory of a replica that has run before", dir.display())]
+    #[error("{} contains no replica data; specify the data directory of a replica that has been a member, or import a state without a log into a new cluster", dir.display())]
     NoReplica {
         /// The directory that was searched.
         dir: PathBuf,
@@ -64,6 +64,17 @@ pub enum RecoverError {
         machine_at: LogId,
         /// The position after which the log begins.
         begins_at: LogId,
+        /// The position of the log's last entry.
+        last: LogId,
+    },
+    /// The state machine has stored commands that the log does not contain.
+    #[error(
+        "the state machine has applied index {applied}, but the log ends at {last}; import the \
+         state into a new cluster instead"
+    )]
+    StateMachineAhead {
+        /// The last index that the state machine has stored.
+        applied: u64,
         /// The position of the log's last entry.
         last: LogId,
     },

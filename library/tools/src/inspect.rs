@@ -2,37 +2,28 @@
 
 use std::path::Path;
 
-use littleraft::error::{StartError, StorageError};
-use littleraft::storage::{Identity, Storage};
-use littleraft_node::{Repairer, WalStorage};
-use littleraft_wal::{CorruptDirectory, RealDisk};
+use littleraft::cluster::Member;
+use littleraft::error::StartError;
+use littleraft::storage::Identity;
+use littleraft_node::Repairer;
+use littleraft_wal::{RealDisk, Wal};
 
 use crate::RecoverError;
 
-/// Returns the identity of the log in `data_dir`, or `None` if there is no log.
+/// Returns the identity of the log in `data_dir`, or `None` if there is no log. Its cluster id is
+/// zero if the replica has not entered a cluster.
 ///
 /// # Errors
 /// Fails if the identity is corrupt or cannot be read.
-pub fn identity(data_dir: &Path) -> Result<Option<Identity>, StorageError> {
-    WalStorage::new(data_dir).identity()
+pub fn identity(data_dir: &Path) -> Result<Option<Identity>, RecoverError> {
+    Ok(Wal::identity(&RealDisk, data_dir)?)
 }
 
-/// Returns the identity in the member file, which outlives the log. `member_dir` is `data_dir`,
-/// unless the replica has a custom [layout](littleraft::Builder::layout).
+/// Returns the replica's own entry in the member file, which outlives the log.
 ///
 /// # Errors
 /// Fails if the member file shows that the volume is not mounted.
-pub fn former_identity(member_dir: &Path, data_dir: &Path) -> Result<Option<Identity>, StartError> {
-    let mut repairer = Repairer::new(member_dir);
-    repairer.log_dir = data_dir.into();
-    Ok(repairer.member_file()?.map(|file| file.identity))
-}
-
-/// Deletes the log of a stopped replica if it is empty, so that the directory can be used with
-/// another id. Returns whether it was empty.
-///
-/// # Errors
-/// Fails if the replica is running, or on an I/O error.
-pub fn discard_empty_log(data_dir: &Path) -> Result<bool, RecoverError> {
-    Ok(CorruptDirectory::read(&RealDisk, data_dir)?.reset_if_empty(&RealDisk, data_dir)?)
+pub fn former_member(data_dir: &Path) -> Result<Option<Member>, StartError> {
+    let file = Repairer::new(data_dir).member_file()?;
+    Ok(file.and_then(|file| file.members.member(file.identity.replica).cloned()))
 }

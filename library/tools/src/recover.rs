@@ -3,8 +3,8 @@
 //!
 //! The lost majority may have committed entries that the survivor never received, so recovery is
 //! outside Raft's guarantees and requires an operator's decision. The recovered cluster gets a new
-//! id. If a member of the old cluster restarts, both the handshake and the core reject its
-//! messages, so it cannot participate in the new cluster.
+//! id. If a member of the old cluster restarts, the core rejects its messages, so it cannot
+//! participate in the new cluster.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Role,
-    SnapshotMeta, Vote, Write,
+    SnapshotMeta, Write,
 };
 use littleraft_engine::newest_membership;
+use littleraft_engine::raw::DurableStateMachine;
 use littleraft_node::clock::now;
 use littleraft_node::random;
 use littleraft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
@@ -27,6 +28,7 @@ use crate::error::RecoverError;
 #[must_use = "this does nothing unless it is passed to `recover_cluster`"]
 pub struct Recovery {
     machine_at: Option<LogId>,
+    applied_index: u64,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
 }
@@ -37,16 +39,18 @@ impl Recovery {
     pub fn accept_data_loss() -> Self {
         Self {
             machine_at: None,
+            applied_index: 0,
             first_command: None,
             cluster_id: None,
         }
     }
 
-    /// Sets the [durable position](littleraft::raw::DurableStateMachine::last_persisted) of a
-    /// durable state machine. The recovery is rejected if the replica could not start with its
-    /// state machine at that position.
-    pub fn machine_at(mut self, position: LogId) -> Self {
-        self.machine_at = Some(position);
+    /// Checks the durable state machine of the survivor too. The recovery is rejected if the
+    /// replica could not start with it, or if it has stored commands that the log does not contain,
+    /// because it would then skip the new cluster's commands with the same indices.
+    pub fn machine(mut self, machine: &impl DurableStateMachine) -> Self {
+        self.machine_at = Some(machine.last_persisted().0);
+        self.applied_index = machine.applied_index().unwrap_or(0);
         self
     }
 
@@ -58,8 +62,8 @@ impl Recovery {
         self
     }
 
-    /// Sets the id of the new cluster, which is random by default. It must never be used for
-    /// another cluster.
+    /// Sets the id of the new cluster, which is random by default. It must not be zero, and must
+    /// never be used for another cluster.
     pub fn cluster_id(mut self, id: u64) -> Self {
         self.cluster_id = Some(id);
         self
@@ -238,15 +242,11 @@ impl LockedDirectory {
     fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
         let (dir, disk) = (dir.to_path_buf(), env.disk.clone());
         let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
-        let Some(log) = read else {
+        let Some(log) = read.filter(|log| log.identity().cluster != 0) else {
             return Err(RecoverError::NoReplica { dir });
         };
         let identity = log.identity();
-        let mut restored = log.restored().clone();
-        if restored.base.membership.members.is_empty() {
-            restored.base.membership =
-                Membership::initial(identity.initial_members.iter().cloned());
-        }
+        let restored = log.restored().clone();
         let snapshot = newest_snapshot(&log.snapshots(), &restored)?;
         let ahead = snapshot
             .clone()
@@ -282,14 +282,15 @@ impl LockedDirectory {
     }
 
     fn own(&self) -> Result<Member, RecoverError> {
-        let id = self.survivor.replica;
-        match self.survivor.membership.member(id) {
+        let (id, membership) = (self.survivor.replica, &self.survivor.membership);
+        match membership.member(id) {
             Some(member) if member.witness => Err(RecoverError::Witness {
                 replica: id,
                 dir: self.dir.clone(),
             }),
             Some(member) => Ok(Member {
                 directory_id: Some(self.log.identity().directory_id),
+                replacement: None,
                 role: Some(Role::Voter),
                 next_role: Some(Role::Voter),
                 promote_when_caught_up: false,
@@ -303,13 +304,9 @@ impl LockedDirectory {
         }
     }
 
-    /// Returns whether the replica can elect itself. A replica that lost its log and kept its state
-    /// cannot, because the membership binds its previous data directory.
     fn is_alone(&self) -> bool {
-        let (membership, id) = (&self.survivor.membership, self.survivor.replica);
-        let directory_id = self.log.identity().directory_id;
-        let is_own = |member: &Member| member.matches_directory(directory_id);
-        membership.voters().eq([id]) && membership.member(id).is_some_and(is_own)
+        let voters = self.survivor.membership.voting_ids();
+        voters.eq([self.log.identity().member_id()])
     }
 
     fn recovered(self, member: Member) -> Recovered {
@@ -343,12 +340,14 @@ impl LockedDirectory {
                 snapshot.index >= begins_at.index && snapshot.index > at.index
             })
         };
+        let (applied, last) = (recovery.applied_index, self.survivor.last);
         match recovery.machine_at {
+            _ if applied > last.index => Err(RecoverError::StateMachineAhead { applied, last }),
             Some(at) if !is_in_log(at) && !is_replaced(at) => {
                 Err(RecoverError::StateMachineMismatch {
                     machine_at: at,
                     begins_at,
-                    last: self.survivor.last,
+                    last,
                 })
             }
             _ => Ok(()),
@@ -356,27 +355,21 @@ impl LockedDirectory {
     }
 
     fn rewrite(self, own: Member, recovery: &Recovery) -> Result<Recovered, RecoverError> {
+        // The id is random so that two survivors that are both recovered by mistake do not form a
+        // single cluster.
+        let drawn = recovery.cluster_id.unwrap_or(self.env.random).max(1);
+        let is_other = drawn != self.survivor.cluster;
+        let cluster = if is_other { drawn } else { !drawn };
         let membership = Membership {
             version: self.survivor.membership.version + 1,
             members: vec![own.clone()],
-            timing: self.survivor.membership.timing,
-            instance: None,
-            token_hash: self.survivor.membership.token_hash,
-        };
-        // The id is random so that two survivors that are both recovered by mistake do not form a
-        // single cluster.
-        let drawn = recovery.cluster_id.unwrap_or(self.env.random);
-        let is_other = drawn != self.survivor.cluster;
-        let cluster = if is_other { drawn } else { !drawn };
-        let rewrite = Rewrite {
             cluster,
-            initial_members: vec![Member {
-                priority: own.priority,
-                ..Member::voter(own.id, own.address.clone())
-            }],
-            write: self.alone(&membership, recovery),
+            // The survivor must not take the old cluster for the original of a duplicate.
+            settings_hash: cluster,
+            ..self.survivor.membership
         };
-        self.log.rewrite(rewrite)?;
+        let write = self.alone(&membership, recovery);
+        self.log.rewrite(Rewrite { cluster, write })?;
         Ok(Recovered {
             survivor: self.survivor,
             cluster,
@@ -402,10 +395,7 @@ impl LockedDirectory {
             number: 0,
             hard_state: HardState {
                 term,
-                vote: Some(Vote::new(
-                    self.survivor.replica,
-                    self.log.identity().directory_id,
-                )),
+                vote: Some(self.log.identity().member_id()),
                 committed: self.survivor.last.index + entries.len() as u64,
                 ..HardState::default()
             },

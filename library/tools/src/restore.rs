@@ -1,24 +1,24 @@
 //! Bootstraps a new cluster from a backup.
 //!
-//! Each member's data directory is created independently. The cluster id is derived from the token,
-//! the members and the name of the backup. All members therefore compute the same id, which differs
-//! from the id of any earlier cluster. The log starts at a synthetic snapshot index, so members
-//! that join later always receive a snapshot.
+//! A restore creates a data directory with an initial state and initial members, but without a
+//! cluster. The members then bootstrap as usual, and compare their backups as part of the settings.
+//! The log starts at a synthetic snapshot index, so a member without the backup receives a
+//! snapshot.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use littleraft_core::{
     Codec, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Write,
 };
 use littleraft_engine::error::StorageError;
-use littleraft_engine::identity::{cluster_id, token_hash};
+use littleraft_engine::identity::{settings_hash, token_hash};
 use littleraft_engine::raw::{LibraryState, RawStateMachine};
 use littleraft_engine::storage::{Identity, Storage, save};
 use littleraft_engine::{FullSnapshot, Sessions, library_state};
 use littleraft_node::{WalStorage, staged};
-use littleraft_wal::{OfflineWal, Options, Rewrite};
+use littleraft_wal::Options;
 
 use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
@@ -81,11 +81,9 @@ impl Restoration {
     }
 
     /// Sets the id of the new cluster, instead of deriving it from the token, members and backup.
-    /// Choose the id at random, and use the same id on all members. If the id is set explicitly,
-    /// the library cannot verify that all members were restored from the same backup and with the
-    /// same member list.
+    /// Choose the id at random, and use the same id on all members. It must not be zero.
     pub fn cluster_id(mut self, id: u64) -> Self {
-        self.cluster_id = Some(id);
+        self.cluster_id = Some(id.max(1));
         self
     }
 
@@ -106,10 +104,9 @@ impl Restoration {
         self.members.iter().any(|member| member.id == self.replica)
     }
 
-    /// Returns a hash of the token and the members. The hash equals the id that the cluster would
-    /// have if it were bootstrapped without a backup.
+    /// Returns a hash of the token and the members.
     pub fn members_hash(&self) -> u64 {
-        cluster_id(&self.token, &self.members)
+        settings_hash(token_hash(&self.token), &self.members)
     }
 
     /// Returns the position and library state that the state machine must store before its replica
@@ -127,7 +124,9 @@ impl Restoration {
         SnapshotMeta {
             position: self.begin,
             membership: Membership {
-                token_hash: Some(token_hash(&self.token)),
+                cluster: self.cluster(),
+                token_hash: token_hash(&self.token),
+                settings_hash: self.settings_hash(),
                 ..Membership::initial(self.members.iter().cloned())
             },
             terms: [self.begin].into(),
@@ -135,26 +134,27 @@ impl Restoration {
     }
 
     fn cluster(&self) -> u64 {
-        let command = self.first_command.as_deref().unwrap_or_default();
-        let command = crc32c::crc32c(command);
-        let token = format!("{}, restored from {}-{command:x}", self.token, self.state);
-        self.cluster_id.unwrap_or(cluster_id(&token, &self.members))
+        self.cluster_id.unwrap_or(self.settings_hash())
+    }
+
+    /// Returns a hash of everything that must be equal on all restored members.
+    fn settings_hash(&self) -> u64 {
+        let Self {
+            token,
+            state,
+            begin,
+            cluster_id,
+            ..
+        } = self;
+        let command = crc32c::crc32c(self.first_command.as_deref().unwrap_or_default());
+        let backup =
+            format!("{token}, restored from {state}-{command:x} at {begin} as {cluster_id:?}");
+        settings_hash(token_hash(&backup), &self.members).max(1)
     }
 
     /// Returns the write that starts the log after the restored state, in a term that never had a
-    /// leader.
+    /// leader. Its entry counts as committed, because no replica without it can be elected.
     fn beginning(&self) -> Write {
-        Write {
-            number: 0,
-            hard_state: hard_state(self.begin),
-            base: Some(Box::new(self.base())),
-            entries: [].into(),
-        }
-    }
-
-    /// Returns the first entry. The entry counts as committed, because every member starts with it
-    /// in its log.
-    fn first_entry(&self) -> Write {
         let (kind, payload) = match &self.first_command {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
@@ -164,28 +164,25 @@ impl Restoration {
         let entry = entry(position, kind, 0, payload);
         Write {
             number: 0,
-            hard_state: hard_state(position),
-            base: None,
+            hard_state: HardState {
+                term: position.term,
+                committed: position.index,
+                ..HardState::default()
+            },
+            base: Some(Box::new(self.base())),
             entries: [entry].into(),
         }
-    }
-}
-
-fn hard_state(committed: LogId) -> HardState {
-    HardState {
-        term: committed.term,
-        vote: None,
-        committed: committed.index,
-        ..HardState::default()
     }
 }
 
 /// Creates the data directory for one member of a cluster that is restored from a backup, and
 /// returns the new cluster id.
 ///
-/// Call it for at least a majority of the members, with [`Restoration`]s that differ only in the
-/// replica id, and then start the members as usual. The directory must not exist yet. After a
-/// failure or crash, remove it and try again.
+/// Call it at least for the member with the lowest id, and then start all members as usual. Others
+/// either start empty and receive a snapshot, or are restored with [`Restoration`]s that differ
+/// only in the replica id. Restore all of them if they have an archive or a member file of the old
+/// cluster, which prevents an empty member from bootstrapping. The directory must not exist yet.
+/// After a failure or crash, remove it and try again.
 ///
 /// This function is for durable state machines: store the backup in the state machine's own
 /// storage, at [`Restoration::machine_at`]. The new cluster rejects members of the original
@@ -227,8 +224,8 @@ pub fn restore_cluster_in(
     dir: &Path,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    make(env, dir, restoration)?;
-    rename(env, dir.into(), restoration)
+    make(env, dir, restoration)?.append(&[restoration.beginning()])?;
+    Ok(restoration.cluster())
 }
 
 impl<M: RawStateMachine> Replay<M> {
@@ -254,15 +251,15 @@ impl<M: RawStateMachine> Replay<M> {
             view: self.machine().snapshot().map_err(StorageError::fatal)?,
         };
         let env = &RecoveryEnv::here();
-        let storage = make(env, dir.as_ref(), restoration)?;
+        let mut storage = make(env, dir.as_ref(), restoration)?;
         let files = staged(storage.snapshots(), new);
         save(&*files, &restoration.base(), &mut snapshot)?;
-        drop((files, storage));
-        rename(env, dir.as_ref().into(), restoration)
+        storage.append(&[restoration.beginning()])?;
+        Ok(restoration.cluster())
     }
 }
 
-/// Creates the directory as if the replica had been bootstrapped with these settings.
+/// Creates a directory with an empty log, and without a cluster.
 fn make(
     env: &RecoveryEnv,
     dir: &Path,
@@ -278,27 +275,9 @@ fn make(
     }
     let mut storage = WalStorage::on(env.disk.clone(), dir, Options::default()).without_threads();
     storage.open(&Identity {
-        cluster: restoration.members_hash(),
+        cluster: 0,
         replica,
-        initial_members: restoration.members.clone(),
         directory_id: env.random,
-        incarnation: 0,
     })?;
-    storage.append(&[restoration.beginning()])?;
     Ok(storage)
-}
-
-/// Assigns the directory its new, unique cluster id.
-fn rename(env: &RecoveryEnv, dir: PathBuf, restoration: &Restoration) -> Result<u64, RecoverError> {
-    let found = OfflineWal::read(env.disk.clone(), &dir, Options::default())?;
-    let Some(found) = found else {
-        return Err(RecoverError::NoReplica { dir });
-    };
-    let cluster = restoration.cluster();
-    found.rewrite(Rewrite {
-        cluster,
-        initial_members: restoration.members.clone(),
-        write: restoration.first_entry(),
-    })?;
-    Ok(cluster)
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use littleraft_core::{Entry, EntryKind, HardState, LogId, Member, ReplicaId, Write};
-use littleraft_wal::{Bootstrap, Options, RealDisk, Wal, fresh_directory_id};
+use littleraft_core::{Entry, EntryKind, HardState, Identity, LogId, ReplicaId, Write};
+use littleraft_wal::{Options, RealDisk, Wal};
 
 const PAYLOAD_BYTES: usize = 256;
 const BATCH_BYTES: usize = 376;
@@ -37,15 +37,14 @@ struct Log(Wal);
 
 impl Log {
     fn open(dir: &Path) -> Result<Self, Box<dyn Error>> {
-        let bootstrap = Bootstrap {
+        let identity = Identity {
             cluster: 1,
             replica: ReplicaId(1),
-            initial_members: vec![Member::voter(1, "localhost:1")],
-            directory_id: fresh_directory_id(),
+            directory_id: 1,
         };
         let (mut wal, recovered) =
-            Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap)?;
-        if recovered.identity.incarnation > 1 {
+            Wal::open(Arc::new(RealDisk), dir, Options::default(), &identity)?;
+        if recovered.restored.last > 0 {
             return Err("the directory already contains a log".into());
         }
         wal.maintenance()?;

@@ -3,13 +3,12 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use littleraft_core::{HardState, Identity, LogId};
+use littleraft_core::{HardState, Identity};
 
 use crate::crash_recovery::readable_part;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{OpenError, unless_corrupt};
-use crate::identity;
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
 use crate::segment::segment_number;
@@ -23,8 +22,6 @@ pub struct CorruptDirectory {
     pub identity: Option<Identity>,
     /// The hard state before the first corruption.
     pub hard_state: HardState,
-    /// The last entry before the first corruption.
-    pub last: LogId,
     /// The names of the log's files and subdirectories, in the order in which they must be deleted.
     /// This order ensures that a partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
@@ -62,24 +59,9 @@ impl CorruptDirectory {
         Ok(Self {
             identity,
             hard_state: log.hard_state,
-            last: LogId::new(log.last, log.term_at(log.last).unwrap_or(0)),
             names,
             _lock: Some(lock),
         })
-    }
-
-    /// Atomically marks `dir` as never opened if its log has no entries, so that the next startup
-    /// creates a new log with a new identity. Returns whether the log was empty.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the identity file cannot be written.
-    pub fn reset_if_empty(&self, disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
-        let Some(mut unused) = self.identity.clone().filter(|_| self.last.index == 0) else {
-            return Ok(false);
-        };
-        unused.incarnation = 0;
-        identity::store(disk, dir, &unused).map(|()| true)
     }
 }
 

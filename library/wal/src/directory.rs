@@ -12,7 +12,7 @@ use crate::Options;
 use crate::crash_recovery::read_header;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Corruption, OpenError};
-use crate::identity::{self, Bootstrap};
+use crate::identity;
 use crate::maintenance::reserve;
 use crate::manifest::{LogOffset, Manifest, SegmentList};
 use crate::segment::{
@@ -32,16 +32,14 @@ pub(crate) fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, Ope
     })
 }
 
-/// Creates the files of a new data directory. The incarnation number is initially 0, which marks
-/// the directory as not fully initialized. The first startup increments the number.
+/// Creates the files of a new data directory. The caller marks its identity as complete.
 pub(crate) fn create(
     disk: &dyn Disk,
     dir: &Path,
     options: &Options,
-    bootstrap: &Bootstrap,
-) -> Result<Identity, OpenError> {
-    let identity = bootstrap.unfinished();
-    identity::store(disk, dir, &identity)?;
+    identity: &Identity,
+) -> Result<(), OpenError> {
+    identity::begin(disk, dir, identity)?;
     let path = segment_path(dir, FIRST_SEGMENT);
     make_first_segment(
         disk,
@@ -60,7 +58,7 @@ pub(crate) fn create(
     };
     Manifest::create(disk, dir, identity.directory_id, listed)
         .map_err(|error| OpenError::io(&dir.join("manifest"), error))?;
-    Ok(identity)
+    Ok(())
 }
 
 /// Durably creates a segment of `bytes` bytes that starts a new chain, with `body` as its batch.

@@ -3,8 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use littleraft_core::ReplicaId;
-
 /// A location in a file where synced data is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -65,56 +63,6 @@ pub enum OpenError {
         found: u32,
         /// The format version that this binary reads.
         known: u32,
-    },
-    /// The directory belongs to another cluster.
-    #[error(
-        "data directory {} belongs to cluster {recorded:016x}, not to {given:016x}; check the \
-         cluster token and witnesses, and use a different directory only for a new replica", dir.display()
-    )]
-    ClusterMismatch {
-        /// The directory.
-        dir: PathBuf,
-        /// The cluster that the directory belongs to.
-        recorded: u64,
-        /// The configured cluster.
-        given: u64,
-    },
-    /// The directory belongs to another replica.
-    #[error(
-        "data directory {} belongs to replica {recorded}, not to {given}; check the replica's \
-         name, and use a different directory only for a new replica", dir.display()
-    )]
-    ReplicaMismatch {
-        /// The directory.
-        dir: PathBuf,
-        /// The replica that the directory belongs to.
-        recorded: ReplicaId,
-        /// The configured replica.
-        given: ReplicaId,
-    },
-    /// The directory was bootstrapped with different initial members.
-    #[error(
-        "data directory {} was bootstrapped by {recorded}, but {given} was given; specify the \
-         original initial members (later membership changes are in the log), and use a different \
-         directory only for a new replica", dir.display()
-    )]
-    InitialMembersMismatch {
-        /// The directory.
-        dir: PathBuf,
-        /// The recorded initial members, as comma-separated `id=address` pairs.
-        recorded: String,
-        /// The initial members that were given.
-        given: String,
-    },
-    /// Initial members were given, but the replica joined an existing cluster.
-    #[error(
-        "data directory {} belongs to a replica that joined an existing cluster; start it as a \
-         joining member, not as an initial member",
-        dir.display()
-    )]
-    Joined {
-        /// The directory.
-        dir: PathBuf,
     },
     /// Synced data is missing or corrupt.
     #[error(transparent)]

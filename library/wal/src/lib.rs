@@ -51,7 +51,6 @@ pub use corrupt_prefix::drop_corrupt_prefix;
 pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Corruption, OpenError, ReadError};
-pub use identity::{Bootstrap, fresh_directory_id};
 pub use maintenance::Maintainer;
 pub use reader::Reader;
 pub use real_disk::RealDisk;
@@ -60,4 +59,4 @@ pub use survivor::{OfflineWal, Rewrite};
 pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
-pub(crate) const FORMAT_VERSION: u32 = 7;
+pub(crate) const FORMAT_VERSION: u32 = 8;

@@ -6,14 +6,13 @@
 //! therefore stored first, with a single rename. If no plan exists, the directory is unchanged. If
 //! a plan exists, startup completes any remaining steps.
 //!
-//! The plan is never removed, because it also records the cluster id and initial members from
-//! before the recovery. Restoring from a backup also creates a plan.
+//! The plan is never removed, so it also shows that the directory was recovered.
 
 use std::io;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use littleraft_core::{Codec, DecodeError, Identity, Member, ReplicaId, Write};
+use littleraft_core::{Codec, DecodeError, Identity, ReplicaId, Write};
 
 use crate::disk::Disk;
 use crate::error::{AppendError, Corruption, OpenError};
@@ -26,20 +25,10 @@ const NAME: &str = "recovered";
 const MAGIC: &[u8; 8] = b"LRRECOV\n";
 const BYTES_MAX: usize = 16 << 20;
 
-/// The cluster id and initial members from before the recovery, which the operator's settings may
-/// still contain.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FormerCluster {
-    pub(crate) cluster: u64,
-    pub(crate) initial_members: Vec<Member>,
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// The new cluster id.
     pub(crate) cluster: u64,
-    pub(crate) initial_members: Vec<Member>,
-    pub(crate) former: FormerCluster,
     /// The write to append. It is the write that this replica would make if it had elected itself.
     pub(crate) write: Write,
 }
@@ -49,7 +38,6 @@ impl Plan {
     pub(crate) fn new_identity(&self, recorded: Identity) -> Identity {
         Identity {
             cluster: self.cluster,
-            initial_members: self.initial_members.clone(),
             ..recorded
         }
     }
@@ -114,9 +102,6 @@ impl Plan {
         owner.replica.encode(&mut out);
         owner.directory_id.encode(&mut out);
         self.cluster.encode(&mut out);
-        self.initial_members.encode(&mut out);
-        self.former.cluster.encode(&mut out);
-        self.former.initial_members.encode(&mut out);
         encode_write(&self.write, 0, &mut out);
         out
     }
@@ -125,11 +110,6 @@ impl Plan {
         let owner = (Codec::decode(&mut input)?, Codec::decode(&mut input)?);
         let plan = Self {
             cluster: Codec::decode(&mut input)?,
-            initial_members: Codec::decode(&mut input)?,
-            former: FormerCluster {
-                cluster: Codec::decode(&mut input)?,
-                initial_members: Codec::decode(&mut input)?,
-            },
             write: decode_write(input)?,
         };
         Ok((owner.0, owner.1, plan))

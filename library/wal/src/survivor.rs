@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft_core::{Identity, Member, Restored, Write};
+use littleraft_core::{Identity, Restored, Write};
 
 use crate::crash_recovery::{Torn, recover};
 use crate::directory::{lock, make_durable};
@@ -14,7 +14,7 @@ use crate::error::OpenError;
 use crate::identity;
 use crate::maintenance::MaintenanceState;
 use crate::manifest::Manifest;
-use crate::recovery_plan::{FormerCluster, Plan};
+use crate::recovery_plan::Plan;
 use crate::segment::Segment;
 use crate::snapshot::SnapshotStore;
 use crate::{Options, Wal};
@@ -39,8 +39,6 @@ pub struct Rewrite {
     /// The new cluster id. It must never have been used, so that replicas of the old cluster are
     /// rejected.
     pub cluster: u64,
-    /// The initial members of the new cluster.
-    pub initial_members: Vec<Member>,
     /// The write to append. Its last entry must not be in the log yet.
     pub write: Write,
 }
@@ -61,8 +59,7 @@ impl OfflineWal {
             return Ok(None);
         }
         let lock = lock(&*disk, dir)?;
-        let recorded = identity::load(&*disk, dir)?;
-        let Some(recorded) = recorded.filter(|identity| identity.incarnation > 0) else {
+        let Some((recorded, true)) = identity::load(&*disk, dir)? else {
             return Ok(None);
         };
         let plan = Plan::load(&*disk, dir, &recorded)?;
@@ -94,7 +91,7 @@ impl OfflineWal {
     /// Returns the replica's identity. If a recovery was interrupted, returns the identity that the
     /// replica will have once the recovery completes.
     pub fn identity(&self) -> Identity {
-        let recorded = self.recorded.clone();
+        let recorded = self.recorded;
         match &self.plan {
             Some(plan) => plan.new_identity(recorded),
             None => recorded,
@@ -157,17 +154,8 @@ impl OfflineWal {
         let has_entries = !rewrite.write.entries.is_empty();
         assert!(has_entries, "a recovery must write at least one entry");
         self.make_durable()?;
-        let now = FormerCluster {
-            cluster: self.recorded.cluster,
-            initial_members: self.recorded.initial_members.clone(),
-        };
-        // If the directory was recovered before, keep the cluster that the earlier plan recorded,
-        // because the operator's settings still refer to that original cluster.
-        let former = self.plan.take().map_or(now, |plan| plan.former);
         let plan = Plan {
             cluster: rewrite.cluster,
-            initial_members: rewrite.initial_members,
-            former,
             write: rewrite.write,
         };
         // Check before storing the plan, because an invalid plan would make every startup fail.
@@ -177,7 +165,7 @@ impl OfflineWal {
     }
 
     fn finish_plan(&mut self, plan: &Plan) -> Result<(), OpenError> {
-        let recorded = self.recorded.clone();
+        let recorded = self.recorded;
         plan.finish(&*self.disk, &self.dir, recorded, &mut self.wal)
     }
 

@@ -12,7 +12,7 @@ use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
 use crate::directory::{create, lock, make_durable};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{AppendError, Corruption, OpenError, ReadError};
-use crate::identity::{self, Bootstrap};
+use crate::identity;
 use crate::log_state::{LogState, Run};
 use crate::maintenance::{Index, Maintainer, MaintenanceState, Shared};
 use crate::manifest::{LogOffset, Manifest};
@@ -70,7 +70,7 @@ impl Options {
 /// The contents of a data directory, as returned by [`Wal::open`].
 #[derive(Debug)]
 pub struct RecoveredLog {
-    /// The replica's identity, with the incarnation number of this startup.
+    /// The replica's identity.
     pub identity: Identity,
     /// The stored state.
     pub restored: Restored,
@@ -111,8 +111,8 @@ pub struct Wal {
 impl Wal {
     /// Opens or creates the log in `dir`. Only one process can have it open at a time.
     ///
-    /// This runs crash recovery, syncs the recovered state again, and durably increments the
-    /// incarnation number.
+    /// A new directory gets the identity `new`, and an existing one keeps its own. This runs crash
+    /// recovery, and syncs the recovered state again.
     ///
     /// # Errors
     ///
@@ -121,44 +121,36 @@ impl Wal {
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
-        bootstrap: &Bootstrap,
+        new: &Identity,
     ) -> Result<(Self, RecoveredLog), OpenError> {
         disk.create_dir(dir)
             .map_err(|error| OpenError::io(dir, error))?;
         let lock = lock(&*disk, dir)?;
-        let (mut identity, plan, manifest) = match identity::load(&*disk, dir)? {
-            Some(recorded) if recorded.incarnation > 0 => {
-                // An interrupted repair has moved the manifest aside, and perhaps also the plan
-                // that the settings need. That is corruption, so check the settings last.
-                let manifest = Manifest::load(&*disk, dir, recorded.directory_id)?;
+        let (identity, plan) = match identity::load(&*disk, dir)? {
+            Some((recorded, true)) => {
                 let plan = Plan::load(&*disk, dir, &recorded)?;
-                let identity = match &plan {
-                    Some(plan) => plan.new_identity(recorded),
-                    None => recorded,
-                };
-                let former = plan.as_ref().map(|plan| &plan.former);
-                bootstrap.check(&identity, former, dir)?;
-                (identity, plan, manifest)
+                (
+                    plan.as_ref()
+                        .map_or(recorded, |plan| plan.new_identity(recorded)),
+                    plan,
+                )
             }
             unfinished => {
-                if let Some(recorded) = &unfinished {
+                if let Some((recorded, _)) = &unfinished {
                     Plan::check_absent(&*disk, dir, recorded)?;
                 }
-                let identity = create(&*disk, dir, &options, bootstrap)?;
-                let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
-                (identity, None, manifest)
+                create(&*disk, dir, &options, new)?;
+                (*new, None)
             }
         };
+        let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
         let found = recover(&*disk, dir, identity.directory_id, manifest.listed())?;
         let newest_batch = found
             .newest_batch
             .clone()
             .map(|range| (&*found.active, range));
         let mut recycled = make_durable(&*disk, dir, &identity, &manifest, newest_batch, &options)?;
-        identity.incarnation = identity.incarnation.checked_add(1).ok_or_else(|| {
-            let what = "the incarnation number overflows";
-            Corruption::new(dir.join("identity"), 0, what)
-        })?;
+        // A killed process may have left an existing identity in the page cache only.
         store_identity(&*disk, dir, &identity, &mut recycled)?;
         let maintenance = MaintenanceState {
             manifest,
@@ -196,14 +188,27 @@ impl Wal {
     ///
     /// See [`OpenError`].
     pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
-        let recorded = identity::load(disk, dir)?;
-        let Some(recorded) = recorded.filter(|identity| identity.incarnation > 0) else {
+        let Some((recorded, true)) = identity::load(disk, dir)? else {
             return Ok(None);
         };
         Ok(Some(match Plan::load(disk, dir, &recorded)? {
             Some(plan) => plan.new_identity(recorded),
             None => recorded,
         }))
+    }
+
+    /// Durably replaces the stored identity.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file cannot be written.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the directory id differs, because all files of the log depend on it.
+    pub fn set_identity(&mut self, identity: &Identity) -> Result<(), OpenError> {
+        assert_eq!(identity.directory_id, self.shared.directory_id);
+        identity::store(&*self.shared.disk, &self.shared.dir, identity)
     }
 
     pub(crate) fn assemble(

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use littleraft_core::{HardState, ReplicaId, Vote, Write};
-use littleraft_wal::{Bootstrap, OpenError, Options, RealDisk, Wal};
+use littleraft_core::{HardState, Identity, MemberId, ReplicaId, Write};
+use littleraft_wal::{OpenError, Options, RealDisk, Wal};
 
 /// A directory that is removed when the test ends.
 struct Scratch(PathBuf);
@@ -29,17 +29,16 @@ impl Drop for Scratch {
     }
 }
 
-fn bootstrap() -> Bootstrap {
-    Bootstrap {
-        cluster: 1,
+fn identity() -> Identity {
+    Identity {
+        cluster: 0,
         replica: ReplicaId(1),
-        initial_members: Vec::new(),
         directory_id: 5,
     }
 }
 
 fn open(dir: &Path) -> Result<(Wal, littleraft_wal::RecoveredLog), OpenError> {
-    Wal::open(Arc::new(RealDisk), dir, Options::default(), &bootstrap())
+    Wal::open(Arc::new(RealDisk), dir, Options::default(), &identity())
 }
 
 fn vote(term: u64) -> Write {
@@ -47,7 +46,7 @@ fn vote(term: u64) -> Write {
         number: term,
         hard_state: HardState {
             term,
-            vote: Some(Vote::new(ReplicaId(1), 7)),
+            vote: Some(MemberId::new(1, 7)),
             committed: 0,
             ..HardState::default()
         },
@@ -61,7 +60,12 @@ fn log_persists_across_restarts_and_is_locked() {
     let scratch = Scratch::new();
     let dir = scratch.0.join("deep").join("down");
     let (mut wal, recovered) = open(&dir).expect("opens");
-    assert_eq!(recovered.identity.incarnation, 1);
+    assert_eq!(recovered.identity, identity());
+    let joined = Identity {
+        cluster: 7,
+        ..identity()
+    };
+    wal.set_identity(&joined).expect("stores");
     wal.append(&[&vote(8)]).expect("appends");
     wal.maintenance().expect("upkeep");
     let error = open(&dir)
@@ -70,7 +74,7 @@ fn log_persists_across_restarts_and_is_locked() {
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(wal);
     let (_wal, recovered) = open(&dir).expect("opens");
-    assert_eq!(recovered.identity.incarnation, 2);
+    assert_eq!(recovered.identity, joined);
     assert_eq!(recovered.restored.hard_state, vote(8).hard_state);
 }
 

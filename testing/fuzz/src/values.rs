@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
     InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
     Stamp, VoteKind,
 };
 use littleraft_core::{
-    Change, Codec, Entry, EntryKind, HardState, Identity, InstanceId, LogId, Member, Membership,
-    Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing, Vote,
+    Change, Codec, Entry, EntryKind, HardState, Identity, LogId, Member, MemberId, Membership,
+    Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -51,6 +52,15 @@ pub fn id(u: &mut Unstructured<'_>) -> Result<ReplicaId> {
     }))
 }
 
+/// Generates a member id. The directory id usually equals the replica id.
+pub fn member_id(u: &mut Unstructured<'_>) -> Result<MemberId> {
+    let id = id(u)?;
+    Ok(MemberId::new(
+        id,
+        if u.ratio(3, 4)? { id.0 } else { number(u)? },
+    ))
+}
+
 pub fn position(u: &mut Unstructured<'_>) -> Result<LogId> {
     Ok(LogId::new(number(u)?, number(u)?))
 }
@@ -78,9 +88,11 @@ pub fn timing(u: &mut Unstructured<'_>) -> Result<Timing> {
 }
 
 pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
+    let own = member_id(u)?;
     Ok(Member {
-        id: id(u)?,
-        directory_id: optional(u, number)?,
+        id: own.replica,
+        directory_id: u.ratio(7, 8)?.then_some(own.directory_id),
+        replacement: optional(u, replacement)?,
         address: address(u)?,
         role: optional(u, role)?,
         next_role: optional(u, role)?,
@@ -94,19 +106,19 @@ pub fn member(u: &mut Unstructured<'_>) -> Result<Member> {
 
 pub fn membership(u: &mut Unstructured<'_>) -> Result<Membership> {
     Ok(Membership {
-        token_hash: optional(u, number)?,
+        token_hash: number(u)?,
         version: number(u)?,
         members: list(u, member)?,
         timing: optional(u, timing)?,
-        instance: optional(u, instance)?,
+        cluster: number(u)?,
+        settings_hash: number(u)?,
     })
 }
 
-fn instance(u: &mut Unstructured<'_>) -> Result<InstanceId> {
-    Ok(InstanceId {
-        cluster: number(u)?,
-        created: number(u)?,
-        random: number(u)?,
+fn replacement(u: &mut Unstructured<'_>) -> Result<Replacement> {
+    Ok(Replacement {
+        directory_id: number(u)?,
+        is_promoted: u.arbitrary()?,
     })
 }
 
@@ -125,10 +137,8 @@ pub fn base(u: &mut Unstructured<'_>) -> Result<SnapshotMeta> {
 pub fn hard_state(u: &mut Unstructured<'_>) -> Result<HardState> {
     Ok(HardState {
         term: number(u)?,
-        vote: optional(u, |u| Ok(Vote::new(id(u)?, number(u)?)))?,
-        is_rolled_back: u.arbitrary()?,
+        vote: optional(u, member_id)?,
         committed: number(u)?,
-        replaced_in: optional(u, number)?,
         diverged_at: optional(u, position)?,
         lost_up_to: optional(u, position)?,
     })
@@ -139,8 +149,6 @@ pub fn identity(u: &mut Unstructured<'_>) -> Result<Identity> {
         cluster: number(u)?,
         replica: id(u)?,
         directory_id: number(u)?,
-        incarnation: number(u)?,
-        initial_members: list(u, member)?,
     })
 }
 
@@ -151,8 +159,8 @@ fn change(u: &mut Unstructured<'_>) -> Result<Change> {
         2 => Change::SetRole(id(u)?, role(u)?),
         3 => Change::SetAddress(id(u)?, address(u)?),
         4 => Change::SetPriority(id(u)?, u.arbitrary()?),
-        5 => Change::Bind(id(u)?, number(u)?),
-        6 => Change::Readmit(id(u)?, position(u)?),
+        5 => Change::Claim(member_id(u)?),
+        6 => Change::SetMetadata(id(u)?, address(u)?),
         _ => Change::SetTiming(timing(u)?),
     })
 }
@@ -234,7 +242,7 @@ pub fn proposal(u: &mut Unstructured<'_>) -> Result<Proposal> {
     })
 }
 
-fn refusal(u: &mut Unstructured<'_>) -> Result<Rejection> {
+fn rejection(u: &mut Unstructured<'_>) -> Result<Rejection> {
     let number = number(u)?;
     Ok(u.choose(&[
         Rejection::NoLeader,
@@ -320,12 +328,57 @@ fn ping(u: &mut Unstructured<'_>) -> Result<Ping> {
     Ok(Ping {
         source: address(u)?,
         target: address(u)?,
-        missing: list(u, id)?,
+        missing: list(u, member_id)?,
+        is_caught_up: u.arbitrary()?,
+        settings_hash: optional(u, number)?,
+    })
+}
+
+fn join_request(u: &mut Unstructured<'_>) -> Result<JoinRequest> {
+    Ok(JoinRequest {
+        address: address(u)?,
+        witness: u.arbitrary()?,
+        token_hash: optional(u, number)?,
+        may_add: u.arbitrary()?,
+        initial_members: list(u, member)?,
+    })
+}
+
+fn join_rejection(u: &mut Unstructured<'_>) -> Result<JoinRejection> {
+    let all = [
+        JoinRejection::Token,
+        JoinRejection::NotListed,
+        JoinRejection::AddressOf(id(u)?),
+        JoinRejection::OtherAddress(address(u)?),
+        JoinRejection::Witness,
+        JoinRejection::StillActive,
+        JoinRejection::OtherCluster,
+        JoinRejection::NoLeader,
+        JoinRejection::Repairing,
+        JoinRejection::OtherSettings,
+        JoinRejection::NotReady,
+        JoinRejection::InProgress,
+    ];
+    u.choose(&all).cloned()
+}
+
+fn join_reply(u: &mut Unstructured<'_>) -> Result<JoinReply> {
+    Ok(JoinReply {
+        address: address(u)?,
+        process: number(u)?,
+        outcome: match u.int_in_range(0..=2)? {
+            0 => JoinOutcome::Accepted(base(u)?),
+            1 => JoinOutcome::NoCluster {
+                settings_hash: optional(u, number)?,
+                initial_state: optional(u, number)?,
+            },
+            _ => JoinOutcome::Rejected(join_rejection(u)?),
+        },
     })
 }
 
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
-    Ok(match u.int_in_range(0..=22)? {
+    Ok(match u.int_in_range(0..=21)? {
         0 => Body::RequestVote(RequestVote {
             number: number(u)?,
             kind: vote_kind(u)?,
@@ -353,11 +406,10 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             outcome: snapshot_outcome(u)?,
         }),
         6 => Body::Forward(Forward {
-            process: number(u)?,
             number: number(u)?,
             proposal: proposal(u)?,
         }),
-        7 => Body::ForwardRejected(number(u)?, refusal(u)?),
+        7 => Body::ForwardRejected(number(u)?, rejection(u)?),
         8 => Body::ReadIndex(number(u)?),
         9 => Body::ReadIndexReply {
             number: number(u)?,
@@ -368,19 +420,21 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             stamp: stamp(u)?,
             committed: number(u)?,
         }),
-        12 => Body::Removed(number(u)?),
-        13 => Body::Query(number(u)?, payload(u)?),
-        15 => Body::Replaced(number(u)?),
-        16 => Body::LaterIncarnation(number(u)?),
-        17 => Body::BeginLogAfter(base(u)?.into()),
-        19 => Body::ReleaseEntries(number(u)?),
-        20 => Body::Stopped,
-        21 => Body::Ping(ping(u)?.into()),
-        22 => Body::Pong(ping(u)?.into(), list(u, |u| Ok((id(u)?, address(u)?)))?),
-        18 => Body::Readmit {
-            of: number(u)?,
-            last: position(u)?,
+        12 => Body::Removed {
+            committed: position(u)?,
+            is_replaced: u.arbitrary()?,
         },
+        13 => Body::Query(number(u)?, payload(u)?),
+        14 => Body::BeginLogAfter(base(u)?.into()),
+        15 => Body::Transfer(optional(u, id)?),
+        16 => Body::Stopped,
+        17 => Body::Ping(ping(u)?.into()),
+        18 => Body::Pong(
+            ping(u)?.into(),
+            list(u, |u| Ok((member_id(u)?, address(u)?)))?,
+        ),
+        19 => Body::Join(join_request(u)?.into()),
+        20 => Body::JoinReply(join_reply(u)?.into()),
         _ => Body::Answer(number(u)?, optional(u, payload)?),
     })
 }
@@ -388,13 +442,9 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
 pub fn message(u: &mut Unstructured<'_>) -> Result<Message> {
     Ok(Message {
         cluster: number(u)?,
-        instance: optional(u, instance)?,
-        from: id(u)?,
-        to: id(u)?,
-        from_directory_id: number(u)?,
-        bound_in: number(u)?,
-        to_directory_id: optional(u, number)?,
-        incarnation: number(u)?,
+        from: member_id(u)?,
+        to: member_id(u)?,
+        process: number(u)?,
         term: number(u)?,
         body: body(u)?,
     })

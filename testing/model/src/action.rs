@@ -25,6 +25,13 @@ pub enum Action {
     Flush(ReplicaId),
     /// A replica crashes and restarts, losing all unsynced writes.
     Crash(ReplicaId),
+    /// A host loses its disk. It restarts with a new data directory, and waits to be accepted.
+    Wipe(ReplicaId),
+    /// A replica that considers itself the leader receives the join request of the second host,
+    /// which was wiped, and adds its new directory.
+    Claim(ReplicaId, ReplicaId),
+    /// A replica whose committed membership lists the new directory of the second host accepts it.
+    Accept(ReplicaId, ReplicaId),
     /// A client proposes a command to a replica that considers itself the leader.
     Propose(ReplicaId),
     /// A client reads from a replica.

@@ -9,8 +9,8 @@ use littleraft_model::{Bounds, Cluster, Setting};
 #[derive(Debug, Parser)]
 #[command(name = "littleraft-model")]
 pub(crate) struct Arguments {
-    /// Explore only this setting: elections, replication, members, reads, leases or snapshots
-    /// [default: all]
+    /// Explore only this setting: elections, replication, members, reads, leases, snapshots,
+    /// directories or wiped [default: all]
     #[arg(long, value_parser = setting)]
     setting: Option<Setting>,
     /// Use the small bounds that CI uses
@@ -25,6 +25,9 @@ pub(crate) struct Arguments {
     /// Maximum number of crashes
     #[arg(long)]
     crashes: Option<u8>,
+    /// Maximum number of wiped disks
+    #[arg(long)]
+    wipes: Option<u8>,
     /// Maximum number of lost or reordered messages
     #[arg(long)]
     stragglers: Option<u8>,
@@ -86,6 +89,7 @@ impl Arguments {
             timeouts: self.timeouts.unwrap_or(bounds.timeouts),
             heartbeats: self.heartbeats.unwrap_or(bounds.heartbeats),
             crashes: self.crashes.unwrap_or(bounds.crashes),
+            wipes: self.wipes.unwrap_or(bounds.wipes),
             stragglers: self.stragglers.unwrap_or(bounds.stragglers),
             duplicates: self.duplicates.unwrap_or(bounds.duplicates),
             proposals: self.proposals.unwrap_or(bounds.proposals),

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use littleraft_core::{Change, InstanceId, Leases, Member, Membership, ReplicaId, Role, Timing};
+use littleraft_core::{Change, Leases, Member, Membership, Replacement, ReplicaId, Role, Timing};
 
-use crate::replica::SharedConfig;
+use crate::replica::{SharedConfig, directory_id};
 
 /// The maximum number of events of each kind on the path to a state. In addition, a link may always
 /// stop delivering messages.
@@ -17,6 +17,8 @@ pub struct Bounds {
     pub heartbeats: u8,
     /// Crashes.
     pub crashes: u8,
+    /// Wiped disks.
+    pub wipes: u8,
     /// Lost or reordered messages.
     pub stragglers: u8,
     /// Duplicated messages.
@@ -38,6 +40,7 @@ const NONE: Bounds = Bounds {
     timeouts: 0,
     heartbeats: 0,
     crashes: 0,
+    wipes: 0,
     stragglers: 0,
     duplicates: 0,
     proposals: 0,
@@ -57,7 +60,7 @@ macro_rules! setters {
     };
 }
 
-setters! { timeouts heartbeats crashes stragglers duplicates proposals changes reads compactions slips }
+setters! { timeouts heartbeats crashes wipes stragglers duplicates proposals changes reads compactions slips }
 
 impl fmt::Display for Bounds {
     /// Lists the events that the bounds allow.
@@ -66,6 +69,7 @@ impl fmt::Display for Bounds {
             ("timeouts", self.timeouts),
             ("heartbeats", self.heartbeats),
             ("crashes", self.crashes),
+            ("wipes", self.wipes),
             ("stragglers", self.stragglers),
             ("duplicates", self.duplicates),
             ("proposals", self.proposals),
@@ -101,14 +105,18 @@ pub enum Setting {
     /// Replica 2 is the leader. The former leader, replica 1, has two entries that no other replica
     /// has, and is missing the entries that replicas 2 and 3 have committed in the new term.
     Snapshots,
-    /// Replica 1 is the only voter, and hosts 2 and 3 run two data directories of learner 2.
-    /// Replica 1 has crashed after only host 3 received the entry that binds its directory.
+    /// Replica 1 is the only voter, and hosts 2 and 3 run two data directories of learner 2. Both
+    /// are candidates in the first term, after which the search ends.
     Directories,
+    /// Replica 1 is the leader, and voter 3 is wiped after a command was committed without replica
+    /// 2. The search also starts after each heartbeat of the replacement that follows, so that a
+    /// fault can occur at any step of it.
+    Wiped,
 }
 
 impl Setting {
     /// All settings.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Elections,
         Self::Replication,
         Self::Members,
@@ -116,6 +124,7 @@ impl Setting {
         Self::Leases,
         Self::Snapshots,
         Self::Directories,
+        Self::Wiped,
     ];
 
     /// Returns the setting's name on the command line.
@@ -128,6 +137,7 @@ impl Setting {
             Self::Leases => "leases",
             Self::Snapshots => "snapshots",
             Self::Directories => "directories",
+            Self::Wiped => "wiped",
         }
     }
 
@@ -156,11 +166,14 @@ impl Setting {
                 NONE.reads(1).crashes(1),
                 NONE.reads(1).timeouts(1),
             ],
-            Self::Directories => vec![NONE.timeouts(2).crashes(1)],
-            Self::Leases => vec![
-                NONE.reads(1).timeouts(1),
-                NONE.reads(1).timeouts(1).slips(1),
+            Self::Directories => vec![NONE.crashes(1)],
+            Self::Wiped => vec![
+                NONE.crashes(1),
+                NONE.wipes(1),
+                NONE.stragglers(1),
+                NONE.proposals(1),
             ],
+            Self::Leases => vec![NONE.reads(1).timeouts(1).slips(1)],
             Self::Snapshots => vec![
                 NONE.compactions(1).heartbeats(1),
                 NONE.compactions(1).heartbeats(1).crashes(1),
@@ -173,6 +186,7 @@ impl Setting {
     pub fn large(self) -> Vec<Bounds> {
         let larger = match self {
             Self::Directories => Vec::new(),
+            Self::Wiped => vec![NONE.heartbeats(1), NONE.timeouts(1)],
             Self::Elections => vec![NONE.timeouts(2).stragglers(1), NONE.timeouts(2).crashes(1)],
             Self::Replication => vec![
                 NONE.proposals(2).heartbeats(1).stragglers(1),
@@ -232,22 +246,22 @@ impl Setting {
                 (Self::Members, 3) | (Self::Directories, 2) => Role::Learner,
                 _ => Role::Voter,
             };
+            let replacement = Replacement {
+                directory_id: directory_id(ReplicaId(3)),
+                is_promoted: false,
+            };
             Member {
-                directory_id: Some(crate::replica::directory_id(ReplicaId(id))),
+                replacement: ((self, id) == (Self::Directories, 2)).then_some(replacement),
+                directory_id: Some(directory_id(ReplicaId(id))),
                 role: Some(role),
                 next_role: Some(role),
                 ..Member::voter(id, id.to_string())
             }
         });
-        // With a fixed instance id, each leader starts its term with a no-op entry. A random id
-        // would multiply the number of states.
-        let instance = InstanceId {
-            cluster: 1,
-            created: 0,
-            random: 0,
-        };
+        // The first leader follows version 1 with a membership entry instead of a no-op. A replica
+        // that joins needs that entry, but it would slow down the other searches.
         Membership {
-            instance: Some(instance),
+            version: if self == Self::Wiped { 1 } else { 2 },
             ..Membership::initial(members)
         }
     }
@@ -257,10 +271,6 @@ impl Setting {
     pub(crate) fn changes(self) -> Vec<Vec<Change>> {
         let [one, two, three] = [1, 2, 3].map(ReplicaId);
         match self {
-            Self::Elections | Self::Replication | Self::Reads | Self::Leases | Self::Snapshots => {
-                Vec::new()
-            }
-            Self::Directories => vec![vec![Change::Bind(two, crate::replica::directory_id(three))]],
             Self::Members => vec![
                 vec![Change::SetRole(three, Role::Voter)],
                 vec![
@@ -269,6 +279,7 @@ impl Setting {
                 ],
                 vec![Change::Remove(one)],
             ],
+            _ => Vec::new(),
         }
     }
 }

@@ -26,6 +26,13 @@ impl Disk {
         }
     }
 
+    /// Returns the disk of a replica that has just been accepted at a committed position.
+    pub(crate) fn accepted(committed: &SnapshotMeta) -> Self {
+        let mut disk = Self::new(committed.membership.clone());
+        disk.hard.lost_up_to = Some(committed.position);
+        disk
+    }
+
     pub(crate) fn keep(&mut self, write: &Write) {
         self.hard = write.hard_state;
         if let Some(base) = &write.base {

@@ -32,10 +32,10 @@ impl Envelope {
             Body::Heartbeat(heartbeat) => heartbeat.stamp.estimate = 0,
             _ => {}
         }
-        let sent = moment(&mut message.body).map_or(0, std::mem::take);
+        let sent = timestamp(&mut message.body).map_or(0, std::mem::take);
         let mut hasher = DefaultHasher::new();
         message.hash(&mut hasher);
-        if let Some(there) = moment(&mut message.body) {
+        if let Some(there) = timestamp(&mut message.body) {
             *there = sent;
         }
         let digest = hasher.finish();
@@ -53,11 +53,7 @@ impl Envelope {
 
     /// Returns the hosts of the sender and the receiver.
     pub(crate) fn link(&self) -> (ReplicaId, ReplicaId) {
-        let to = self
-            .message
-            .to_directory_id
-            .map_or(self.message.to, host_of);
-        (host_of(self.message.from_directory_id), to)
+        (host_of(self.message.from), host_of(self.message.to))
     }
 
     /// Returns a key that identifies the message, with its timestamp relative to `now`.
@@ -67,7 +63,7 @@ impl Envelope {
 }
 
 /// Returns the timestamp of a request, or the request timestamp that is echoed in a reply.
-fn moment(body: &mut Body) -> Option<&mut u64> {
+fn timestamp(body: &mut Body) -> Option<&mut u64> {
     match body {
         Body::AppendEntries(append) => Some(&mut append.stamp.sent),
         Body::Heartbeat(heartbeat) => Some(&mut heartbeat.stamp.sent),
@@ -93,6 +89,7 @@ impl fmt::Debug for Envelope {
             body,
             ..
         } = &*self.message;
+        let (from, to) = (from.directory_id, to.directory_id);
         write!(f, "{from} -> {to} in term {term}: {body:?}")
     }
 }

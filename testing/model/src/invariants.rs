@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, SnapshotMeta, State};
+use littleraft_core::{Entry, EntryKind, LogId, MemberId, Raft, ReplicaId, SnapshotMeta, State};
 
 use crate::disk::Disk;
 use crate::machine::Machine;
@@ -66,10 +66,10 @@ struct Commit {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
-    /// The leader of each term, and its incarnation number.
+    /// The leader of each term, and its process id.
     pub(crate) leaders: BTreeMap<u64, (ReplicaId, u64)>,
     committed: Vec<Commit>,
-    /// Each replica's applied index and commit index in its current incarnation.
+    /// Each replica's applied index and commit index in its current process.
     progress: BTreeMap<ReplicaId, (u64, u64)>,
     pub(crate) reads: Reads,
     pub(crate) has_installed: bool,
@@ -90,7 +90,7 @@ impl History {
     pub(crate) fn has_change(&self) -> bool {
         let mut memberships = self.committed.iter().rev();
         let newest = memberships.find_map(|commit| commit.entry.membership());
-        newest.is_some_and(|newest| !newest.is_joint())
+        newest.is_some_and(|newest| newest.version > 2 && !newest.is_joint())
     }
 
     /// Resets the progress of a replica that crashed. The replica restarts from its snapshot at
@@ -119,13 +119,11 @@ impl History {
             logs_match(&replica.logical, &other.logical)?;
         }
         self.leads(replica)?;
+        let disks = all.flat_map(Replica::disks);
         for position in self.commits(replica)? {
-            is_durable(position, raft, all.clone())?;
-            let lacking = all
-                .clone()
-                .filter(|replica| !replica.durable.holds(position));
-            for other in lacking {
-                let is_safe = !is_electable(&other.durable, other.id(), all.clone());
+            is_durable(position, raft, disks.clone())?;
+            for (id, disk) in disks.clone().filter(|(_, disk)| !disk.holds(position)) {
+                let is_safe = !is_electable(disk, id, disks.clone());
                 ensure(is_safe, Invariant::LeaderCompleteness)?;
             }
         }
@@ -141,7 +139,7 @@ impl History {
         if raft.state() != State::Leader {
             return Ok(());
         }
-        let us = (replica.id(), replica.incarnation);
+        let us = (replica.id(), raft.config().process);
         let known = *self.leaders.entry(raft.term()).or_insert(us);
         ensure(known == us, Invariant::ElectionSafety)?;
         let earlier = self
@@ -254,10 +252,10 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
 fn is_durable<'a>(
     position: LogId,
     raft: &Raft,
-    all: impl Iterator<Item = &'a Replica>,
+    disks: impl Iterator<Item = (MemberId, &'a Disk)>,
 ) -> Result<(), Invariant> {
-    let holders = all.filter(|replica| replica.durable.holds(position));
-    let holders: Vec<ReplicaId> = holders.map(Replica::id).collect();
+    let holders = disks.filter(|(_, disk)| disk.holds(position));
+    let holders: Vec<MemberId> = holders.map(|(id, _)| id).collect();
     let is_held = has_quorum(raft.membership(), |id| holders.contains(&id));
     ensure(is_held, Invariant::Durability)
 }
@@ -266,13 +264,14 @@ fn is_durable<'a>(
 /// membership.
 fn is_electable<'a>(
     disk: &Disk,
-    id: ReplicaId,
-    all: impl Iterator<Item = &'a Replica> + Clone,
+    id: MemberId,
+    disks: impl Iterator<Item = (MemberId, &'a Disk)> + Clone,
 ) -> bool {
     let members = disk.membership();
-    let grants = |voter: ReplicaId| {
-        let voter = all.clone().find(|replica| replica.id() == voter);
-        voter.is_some_and(|voter| disk.last() >= voter.durable.last())
+    let grants = |voter| {
+        disks
+            .clone()
+            .any(|(id, other)| id == voter && disk.last() >= other.last())
     };
     is_voter(&members, id) && has_quorum(&members, grants)
 }

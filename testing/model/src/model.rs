@@ -115,25 +115,57 @@ impl Cluster {
     }
 
     /// Returns the initial state of [`Setting::Directories`].
-    fn rebound(&self) -> State {
-        let [one, _, three] = IDS;
-        let mut state = self.elected();
-        (state.left.changes, state.left.crashes) = (1, 1);
-        state = self.after(&state, Action::Change(one, 0));
-        while let Some(letter) = state.letters.first().cloned() {
-            state = self.after(&state, Action::Deliver(letter));
+    fn competing(&self) -> State {
+        let mut state = self.started();
+        for id in &IDS[1..] {
+            state = self.after(&state, Action::Timeout(*id));
+            while let Some(letter) = state.letters.first().cloned() {
+                state = self.after(&state, Action::Deliver(letter));
+            }
+            assert_eq!(state.replica(*id).raft.state(), Part::Candidate);
         }
-        while state.replica(three).is_flushing() {
-            state = self.after(&state, Action::Flush(three));
-        }
-        state.cut_off(one);
-        self.after(&state, Action::Crash(one))
+        state
     }
 
-    /// Returns the state after the next delivery or sync that has an effect, or `None` if there is
-    /// none.
+    /// Returns the initial states of [`Setting::Wiped`].
+    fn replacement(&self) -> Vec<State> {
+        let [one, two, three] = IDS;
+        let mut state = self.after(&self.elected(), Action::Propose(one));
+        while !state.known.has_command() {
+            let is_for_two = |action: &Action| matches!(action, Action::Deliver(letter) if letter.link().1 == two);
+            let next = flushes(&state)
+                .chain(deliveries(&state))
+                .find(|action| !is_for_two(action));
+            state = self.after(&state, next.expect("command should be committed"));
+        }
+        state.left.wipes = 1;
+        state = self.after(&state, Action::Wipe(three));
+        let mut stages = Vec::new();
+        loop {
+            stages.push(state.clone());
+            while let Some(next) = self.settle_once(&state) {
+                state = next;
+            }
+            if state.broken.is_some() {
+                // The search reports the violation.
+                return stages;
+            }
+            let leader = &state.replica(one).raft;
+            if leader.membership().votes(state.replica(three).member_id()) {
+                return stages;
+            }
+            assert!(stages.len() < 10, "replica 3 should be replaced");
+            state = self.after(&state, Action::Timeout(one));
+        }
+    }
+
+    /// Returns the state after the next delivery, sync or join step that has an effect, or `None` if
+    /// there is none.
     fn settle_once(&self, state: &State) -> Option<State> {
-        let mut actions = deliveries(state).chain(flushes(state));
+        if state.broken.is_some() {
+            return None;
+        }
+        let mut actions = deliveries(state).chain(flushes(state)).chain(joins(state));
         actions.find_map(|action| self.happens(state, &action))
     }
 
@@ -144,12 +176,12 @@ impl Cluster {
 
     pub(crate) fn leaders_at_start(&self) -> usize {
         match self.setting {
-            Setting::Elections => 0,
+            Setting::Elections | Setting::Directories => 0,
             Setting::Replication
             | Setting::Members
             | Setting::Reads
             | Setting::Leases
-            | Setting::Directories => 1,
+            | Setting::Wiped => 1,
             Setting::Snapshots => 2,
         }
     }
@@ -216,6 +248,24 @@ impl Cluster {
                 let saved = state.replica(*id).saved_index();
                 Arc::make_mut(&mut state.known).crashed(*id, saved);
                 state.step(*id, Replica::crash);
+            }
+            Action::Wipe(id) => {
+                state.left.wipes -= 1;
+                Arc::make_mut(&mut state.known).crashed(*id, 0);
+                state.step(*id, Replica::wipe);
+            }
+            Action::Claim(leader, joiner) => {
+                let (joiner, mut is_added) = (state.replica(*joiner).member_id(), false);
+                state.step(*leader, |replica| {
+                    let effects = replica.claim(joiner);
+                    is_added = effects.is_some();
+                    effects.unwrap_or_default()
+                });
+                is_added.then_some(())?;
+            }
+            Action::Accept(member, joiner) => {
+                let committed = state.replica(*member).raft.committed_membership();
+                state.step(*joiner, |replica| replica.accept(&committed));
             }
             Action::Read(id) => {
                 state.left.reads -= 1;
@@ -288,9 +338,8 @@ impl State {
         // This count increases with every proposal or change, because the remaining budgets only
         // decrease.
         let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
-        let number = |incarnation: u64| (((id.0 << 8) + incarnation) << 32) + count;
         self.step(id, |replica| {
-            let number = number(replica.incarnation);
+            let number = (id.0 << 40) + replica.raft.config().process + count;
             replica.step(Input::Propose { number, proposal })
         });
     }
@@ -307,22 +356,38 @@ fn flushes(state: &State) -> impl Iterator<Item = Action> {
     flushing.map(Action::Flush)
 }
 
+/// Returns the possible answers to the join requests of wiped hosts, which repeat them forever.
+fn joins(state: &State) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for joiner in IDS.into_iter().filter(|id| state.replica(*id).is_joining) {
+        let new = state.replica(joiner).member_id();
+        for member in IDS {
+            let raft = &state.replica(member).raft;
+            if raft.committed_membership().membership.contains(new) {
+                actions.push(Action::Accept(member, joiner));
+            } else if raft.state() == Part::Leader && !raft.membership().contains(new) {
+                actions.push(Action::Claim(member, joiner));
+            }
+        }
+    }
+    actions
+}
+
 impl Model for Cluster {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let state = match self.setting {
-            Setting::Elections => self.started(),
-            Setting::Snapshots => self.replaced(),
-            Setting::Members => self.probed(),
-            Setting::Directories => self.rebound(),
-            _ => self.elected(),
+        let states = match self.setting {
+            Setting::Elections => vec![self.started()],
+            Setting::Directories => vec![self.competing()],
+            Setting::Snapshots => vec![self.replaced()],
+            Setting::Members => vec![self.probed()],
+            Setting::Wiped => self.replacement(),
+            _ => vec![self.elected()],
         };
-        vec![State {
-            left: self.bounds,
-            ..state
-        }]
+        let left = self.bounds;
+        Vec::from_iter(states.into_iter().map(|state| State { left, ..state }))
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -333,13 +398,14 @@ impl Model for Cluster {
         actions.extend(deliveries(state));
         actions.extend(state.stragglers.iter().cloned().map(Action::Straggle));
         actions.extend(flushes(state));
+        actions.extend(joins(state));
         if left.duplicates > 0 {
             actions.extend(state.heads().cloned().map(Action::Duplicate));
         }
         if left.stragglers > 0 {
             actions.extend(state.heads().cloned().map(Action::HoldUp));
         }
-        for id in IDS {
+        for id in IDS.into_iter().filter(|id| !state.replica(*id).is_joining) {
             if self.may_time_out(state, id) {
                 actions.push(Action::Timeout(id));
             }
@@ -356,6 +422,9 @@ impl Model for Cluster {
             if left.crashes > 0 {
                 actions.push(Action::Crash(id));
             }
+            if left.wipes > 0 {
+                actions.push(Action::Wipe(id));
+            }
             let leads = state.replica(id).raft.state() == Part::Leader;
             if leads && left.proposals > 0 {
                 actions.push(Action::Propose(id));
@@ -369,6 +438,11 @@ impl Model for Cluster {
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         self.happens(state, &action)
+    }
+
+    fn within_boundary(&self, state: &State) -> bool {
+        let is_in_first_term = |id: &ReplicaId| state.replica(*id).raft.term() <= 1;
+        self.setting != Setting::Directories || IDS.iter().all(is_in_first_term)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

@@ -47,6 +47,12 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
         Property::sometimes("a snapshot is installed", |_, state: &State| {
             state.known.has_installed
         }),
+        Property::sometimes("a wiped voter is replaced", |_, state: &State| {
+            state
+                .replicas
+                .iter()
+                .any(|(replica, _)| replica.has_replaced_a_voter())
+        }),
     ];
     invariants.into_iter().chain(reached).collect()
 }

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
+use std::sync::Arc;
 
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Apply, Config, Entry, Identity, Input, Leases, Membership, Message, Now, Raft, ReplicaId,
-    Timing, Write,
+    Apply, Change, Config, Entry, Identity, Input, Leases, MemberId, Membership, Message, Now,
+    Raft, ReplicaId, SnapshotMeta, Timing, Write,
 };
 
 use crate::disk::Disk;
@@ -20,19 +20,28 @@ pub(crate) struct SharedConfig {
     pub(crate) leases: Option<Leases>,
 }
 
-/// Returns the id of a host's data directory. Hosts are numbered like replicas.
+/// The difference between two successive process ids, which are also the first request numbers.
+const PROCESS_STEP: u64 = 1 << 32;
+/// The difference between the ids of two successive data directories of a host.
+const DIRECTORY_STEP: u64 = 100;
+
+/// Returns the id of a host's first data directory. Hosts are numbered like replicas.
 pub(crate) fn directory_id(host: ReplicaId) -> u64 {
-    100 + host.0
+    DIRECTORY_STEP + host.0
 }
 
-pub(crate) fn host_of(directory_id: u64) -> ReplicaId {
-    ReplicaId(directory_id - 100)
+/// Returns the host of a data directory. A wiped host still receives its old directory's messages.
+pub(crate) fn host_of(id: MemberId) -> ReplicaId {
+    ReplicaId(id.directory_id % DIRECTORY_STEP)
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub(crate) raft: Raft,
-    pub(crate) incarnation: u64,
+    /// Whether the host was wiped and has not been accepted yet. Its core does not run until then.
+    pub(crate) is_joining: bool,
+    /// The wiped disks. They count in the invariants, because their replies may still be in transit.
+    wiped: Vec<(MemberId, Arc<Disk>)>,
     /// The time on its clock, in nanoseconds.
     pub(crate) clock: u64,
     pub(crate) durable: Disk,
@@ -45,7 +54,7 @@ pub(crate) struct Replica {
     saved: Machine,
     /// The followers to which a snapshot was sent. Each follower maps to the minimum index that the
     /// snapshot had to cover.
-    served: BTreeMap<ReplicaId, u64>,
+    served: BTreeMap<MemberId, u64>,
 }
 
 /// The effects of a step on the rest of the model.
@@ -66,11 +75,22 @@ impl Replica {
         initial_members: Membership,
         shared_config: SharedConfig,
     ) -> Self {
+        let identity = Identity {
+            cluster: 1,
+            replica: id,
+            directory_id: directory_id(host),
+        };
+        let config = Config {
+            timing: shared_config.timing,
+            leases: shared_config.leases,
+            ..Config::new(&identity, PROCESS_STEP)
+        };
         let disk = Disk::new(initial_members.clone());
         let machine = Machine::new(initial_members);
         Self {
-            raft: start(host, id, 1, &disk, 0, shared_config),
-            incarnation: 1,
+            raft: Raft::new(config, disk.restored(), at(0)).expect("config should be valid"),
+            is_joining: false,
+            wiped: Vec::new(),
             clock: 0,
             durable: disk.clone(),
             writes: VecDeque::new(),
@@ -83,7 +103,22 @@ impl Replica {
 
     /// Returns the id of its host, which differs from the replica's only for a second directory.
     pub(crate) fn id(&self) -> ReplicaId {
-        host_of(self.raft.config().directory_id)
+        host_of(self.member_id())
+    }
+
+    pub(crate) fn member_id(&self) -> MemberId {
+        self.raft.config().id
+    }
+
+    /// Returns the durable contents of all data directories that the host has had.
+    pub(crate) fn disks(&self) -> impl Iterator<Item = (MemberId, &Disk)> + Clone {
+        let wiped = self.wiped.iter().map(|(id, disk)| (*id, &**disk));
+        wiped.chain([(self.member_id(), &self.durable)])
+    }
+
+    pub(crate) fn has_replaced_a_voter(&self) -> bool {
+        let members = self.raft.membership();
+        !self.wiped.is_empty() && members.votes(self.member_id()) && !members.is_joint()
     }
 
     pub(crate) fn is_flushing(&self) -> bool {
@@ -153,13 +188,13 @@ impl Replica {
     fn snapshots(&mut self) -> Vec<Message> {
         let followers = self.raft.followers();
         let needs = followers.filter_map(|follower| Some((follower.id, follower.needs_snapshot?)));
-        let needs: BTreeMap<ReplicaId, u64> = needs.collect();
+        let needs: BTreeMap<MemberId, u64> = needs.collect();
         let new = needs
             .iter()
             .filter(|(to, index)| self.served.get(to) != Some(index));
         let snapshot = |to| {
             let chunk = Body::InstallSnapshot(self.machine.chunk().into());
-            *self.raft.snapshot_message(to, chunk)
+            *self.raft.message(to, chunk)
         };
         let messages = new.map(|(to, _)| snapshot(*to)).collect();
         self.served = needs;
@@ -209,26 +244,49 @@ impl Replica {
         self.step(Input::Compact(index))
     }
 
+    /// Adds the new directory of a wiped member. Returns `None` if the core rejects the change.
+    pub(crate) fn claim(&mut self, id: MemberId) -> Option<Effects> {
+        self.raft
+            .change_membership(at(self.clock), Change::Claim(id))
+            .ok()?;
+        Some(self.step(Input::HasDiskSpace(true)))
+    }
+
+    pub(crate) fn wipe(&mut self) -> Effects {
+        let mut id = self.member_id();
+        self.wiped.push((id, Arc::new(self.durable.clone())));
+        id.directory_id += DIRECTORY_STEP;
+        self.is_joining = true;
+        self.durable = Disk::new(Membership::default());
+        self.saved = Machine::new(Membership::default());
+        self.restart(id)
+    }
+
+    /// Starts the core of a wiped host, with the committed membership that lists its directory.
+    pub(crate) fn accept(&mut self, committed: &SnapshotMeta) -> Effects {
+        self.is_joining = false;
+        self.durable = Disk::accepted(committed);
+        self.saved = Machine::new(committed.membership.clone());
+        self.restart(self.member_id())
+    }
+
     pub(crate) fn crash(&mut self) -> Effects {
+        self.restart(self.member_id())
+    }
+
+    fn restart(&mut self, id: MemberId) -> Effects {
         self.writes.clear();
         self.durable.reach(&self.saved.at);
         self.logical = self.durable.clone();
         self.machine = self.saved.clone();
         self.served.clear();
-        self.incarnation += 1;
-        let config = self.raft.config();
-        let shared_config = SharedConfig {
-            timing: config.timing,
-            leases: config.leases,
+        let config = Config {
+            id,
+            process: self.raft.config().process + PROCESS_STEP,
+            ..self.raft.config().clone()
         };
-        self.raft = start(
-            self.id(),
-            config.id,
-            self.incarnation,
-            &self.durable,
-            self.clock,
-            shared_config,
-        );
+        let restarted = Raft::new(config, self.durable.restored(), at(self.clock));
+        self.raft = restarted.expect("config should be valid");
         let mut effects = Effects::default();
         let index = self.machine.at.position.index;
         self.step_into(Input::Applied(index), &mut effects);
@@ -239,8 +297,10 @@ impl Replica {
     /// random election timeouts, because the model chooses which timer fires.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        self.raft.fingerprint(&mut hasher);
-        (&self.durable, self.incarnation).hash(&mut hasher);
+        if !self.is_joining {
+            self.raft.fingerprint(&mut hasher);
+        }
+        (&self.durable, &self.wiped).hash(&mut hasher);
         (&self.machine, &self.saved, &self.served).hash(&mut hasher);
         for (write, reply) in &self.writes {
             reply.hash(&mut hasher);
@@ -256,28 +316,4 @@ fn at(clock: u64) -> Now {
         monotonic: clock,
         wall: 0,
     }
-}
-
-fn start(
-    host: ReplicaId,
-    id: ReplicaId,
-    incarnation: u64,
-    disk: &Disk,
-    clock: u64,
-    shared_config: SharedConfig,
-) -> Raft {
-    let identity = Identity {
-        cluster: 1,
-        replica: id,
-        directory_id: directory_id(host),
-        incarnation,
-        initial_members: Vec::new(),
-    };
-    let config = Config {
-        timing: shared_config.timing,
-        leases: shared_config.leases,
-        bootstrap_wait: Duration::ZERO,
-        ..Config::new(&identity)
-    };
-    Raft::new(config, disk.restored(), at(clock)).expect("config should be valid")
 }

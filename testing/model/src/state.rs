@@ -64,9 +64,13 @@ impl State {
         });
     }
 
-    /// Sorts the messages whose order does not matter, so that equal states compare equal.
+    /// Sorts the messages whose order does not matter, so that equal states compare equal, and drops
+    /// those that a joining host would ignore.
     pub(crate) fn tidy(&mut self) {
-        let now = self.now;
+        let (now, replicas) = (self.now, &self.replicas);
+        for letters in [&mut self.letters, &mut self.stragglers] {
+            letters.retain(|letter| !replicas[Self::place(letter.link().1)].0.is_joining);
+        }
         self.letters.sort_by_key(Envelope::link);
         self.stragglers.sort_by_key(|letter| letter.key(now));
     }

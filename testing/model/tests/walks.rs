@@ -30,6 +30,13 @@ fn invariants_hold_when_a_crash_loses_unsynced_writes() {
     assert!(found.reached.contains(&"a command is committed"));
 }
 
+#[test]
+fn invariants_hold_while_a_wiped_voter_is_replaced() {
+    let found = walk(Setting::Wiped, 0);
+    assert!(found.broken.is_none() && found.is_complete);
+    assert!(found.reached.contains(&"a wiped voter is replaced"));
+}
+
 /// A lease is safe as long as clock drift stays within its bound. The second search shows that the
 /// model's clocks do drift.
 #[test]

@@ -47,7 +47,7 @@ impl Journal {
 
     /// Logs the delivery of a message.
     pub(crate) fn received(&mut self, at: u64, message: &Message, bytes: &[u8]) {
-        let (from, to, term) = (message.from, message.to, message.term);
+        let (from, to, term) = (message.from.replica, message.to.replica, message.term);
         let digest = hash(0, bytes);
         let what = format_args!("{to} receives from {from} in term {term}: {digest:x}");
         self.count(at, [to.0, from.0, digest], what);

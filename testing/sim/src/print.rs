@@ -37,7 +37,10 @@ pub(crate) fn report(report: &Report, arguments: &Arguments) {
     } else {
         println!("{}", line(report));
     }
-    failure(report, arguments);
+    // Shrinking takes dozens of runs, and the JSON object already has the violation.
+    if !(arguments.json && arguments.keep_going) {
+        failure(report, arguments);
+    }
 }
 
 /// Prints the violation, if any, and a command that reproduces it.

@@ -31,8 +31,12 @@ struct PausingStorage {
 }
 
 impl Storage for PausingStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.storage, bootstrap)
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.storage, new)
+    }
+
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.storage.set_identity(identity)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

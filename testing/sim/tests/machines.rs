@@ -248,6 +248,10 @@ impl DurableStateMachine for Stored {
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.stored.clone()
     }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.count == 0)
+    }
 }
 
 #[test]

@@ -234,7 +234,7 @@ async fn move_leader<M: RawStateMachine>(
 ) -> Result<Json<ReplicaId>, AdminError> {
     match replica.transfer_leadership(Some(to)).await {
         Ok(leader) => Ok(Json(leader)),
-        Err(error @ TransferError::NotLeader { .. }) => Err(AdminError::unavailable(error)),
+        Err(error @ TransferError::NoLeader) => Err(AdminError::unavailable(error)),
         // A transfer that has started is not retried, because it delays proposals.
         Err(error) => Err(AdminError::failed(error)),
     }

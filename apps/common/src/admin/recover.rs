@@ -4,7 +4,6 @@ use std::error::Error;
 use std::io;
 use std::path::Path;
 
-use littleraft::raw::LogId;
 use littleraft_tools::preserve_owner;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 
@@ -13,12 +12,12 @@ use crate::recover::RecoverOptions;
 
 /// A state machine whose cluster can be recovered from one replica.
 pub trait Recoverable {
-    /// Returns the durable position of the state in `dir`, or `None` for an in-memory state
-    /// machine. The replica's log ends at `last_index`.
+    /// Passes the durable state in `dir`, if any, to [`Recovery::machine`]. The replica's log ends
+    /// at `last_index`.
     ///
     /// # Errors
     /// Returns an error if the state is unreadable, or a new cluster cannot continue from it.
-    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<LogId>>;
+    fn add_state(recovery: Recovery, dir: &Path, last_index: u64) -> io::Result<Recovery>;
 }
 
 pub(super) fn run<M: Recoverable>(options: &RecoverOptions) -> Result<(), Box<dyn Error>> {
@@ -31,10 +30,8 @@ fn recover<M: Recoverable>(options: &RecoverOptions) -> Result<(), Box<dyn Error
     if !options.accept_data_loss {
         return Ok(options.print_consequences(&survivor, "recover", "", "")?);
     }
-    let mut recovery = Recovery::accept_data_loss();
-    if let Some(position) = M::durable_position(&dir.join(STATE_DIR), survivor.last.index)? {
-        recovery = recovery.machine_at(position);
-    }
+    let recovery = Recovery::accept_data_loss();
+    let recovery = M::add_state(recovery, &dir.join(STATE_DIR), survivor.last.index)?;
     let recovered = recover_cluster(dir, &recovery)?;
     println!(
         "recovered: replica {} is the only member of cluster {:x}\n\

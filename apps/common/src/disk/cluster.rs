@@ -33,9 +33,9 @@ impl DiskSpace {
     /// Answers another replica's query. Call this from [`RawStateMachine::handle_query`].
     pub fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         if query.query == FULL {
-            self.reports().insert(query.from, Instant::now())
+            self.reports().insert(query.from.replica, Instant::now())
         } else {
-            self.reports().remove(&query.from)
+            self.reports().remove(&query.from.replica)
         };
         encode(self.0.is_cluster_full.load(Relaxed))
     }

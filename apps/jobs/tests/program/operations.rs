@@ -245,6 +245,22 @@ fn sigint_stops_the_replica_cleanly() {
 }
 
 #[test]
+fn incomplete_cluster_logs_the_missing_member_and_stops_on_sigterm() {
+    let cluster = cluster(3);
+    for mut jobs in [1, 2]
+        .map(|id| cluster.serve_one(id, &[]))
+        .into_iter()
+        .rev()
+    {
+        eventually(|| containing(jobs.log(), "needs all initial members; waiting for"));
+        jobs.terminate();
+        assert!(!jobs.log().contains("has started"), "{}", jobs.log());
+    }
+    let replicas = cluster.serve(&[]);
+    eventually(|| containing(replicas[0].exchange(PUT), "INSERTED"));
+}
+
+#[test]
 fn metrics_cover_requests_disk_events_and_archive() {
     let (cluster, address) = (cluster(1), free_address());
     let jobs = cluster

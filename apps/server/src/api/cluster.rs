@@ -124,11 +124,11 @@ impl Api {
         part: NewMemberRole,
     ) -> Result<MemberAddResponse, Status> {
         let peer = self.peer_url(peer_urls)?;
-        let id = config::replica_id(&peer.url);
         let before = self.fresh_status().await?;
         reject_used(&before, &peer.address, None)?;
-        if before.members.iter().any(|member| member.id == id) {
-            return Err(status::member_exists());
+        let mut id = config::replica_id(&peer.url);
+        while find(&before, id).is_ok() {
+            id = config::next_replica_id(id);
         }
         let learners = before
             .members

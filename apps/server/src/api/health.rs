@@ -195,7 +195,7 @@ async fn read_failure(api: &Api) -> Option<String> {
 }
 
 /// Builds the `/health` response. An empty `reason` means healthy.
-pub(super) fn health_page(reason: &str) -> Response {
+pub(crate) fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = if healthy {
         StatusCode::OK

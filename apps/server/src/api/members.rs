@@ -42,7 +42,8 @@ impl Api {
             name,
             peer_ur_ls: vec![format!("{scheme}://{}", member.address)],
             client_ur_ls,
-            is_learner: member.role != Some(Role::Voter),
+            // A member that has lost its data does not vote until it has caught up.
+            is_learner: member.role != Some(Role::Voter) || member.replacement.is_some(),
             is_witness: member.witness,
         }
     }

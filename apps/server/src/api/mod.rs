@@ -68,6 +68,7 @@ use crate::traces::Traces;
 use crate::watch::Hub;
 use crate::work::WorkQueues;
 pub use backup::BACKUPS_MAX;
+pub(crate) use health::health_page;
 pub use termination::Terminator;
 pub use tokens::{Jwt, JwtError, Simple, Tokens};
 

@@ -5,7 +5,8 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use littleraft::raw::{RawStateMachine, Snapshot};
@@ -13,6 +14,7 @@ use littleraft_cli::progress;
 use sha2::{Digest, Sha256};
 
 use super::etcd;
+use super::point_in_time::{copy, read_snapshot};
 use crate::store::{Store, StoreView, Summary, summary};
 
 const BLOCK_BYTES: u64 = 512;
@@ -20,6 +22,10 @@ const HASH_BYTES: u64 = 32;
 const BUFFER_BYTES: usize = 256 << 10;
 const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was copied from the data directory of \
      a stopped etcd, add --skip-hash-check";
+const STORE_HAS_NO_HASH: &str = "this store file has no SHA-256 checksum; if it is from the data \
+     directory of a stopped member, add --skip-hash-check";
+/// The first bytes of a store file.
+const STORE_MAGIC: [u8; 4] = *b"redb";
 
 /// A summary of a backup file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +48,8 @@ pub struct Backup {
 enum Format {
     Ours(File),
     Etcd(Box<etcd::Snapshot>),
+    /// The store file of a stopped member.
+    Store(PathBuf),
 }
 
 /// Writes a complete backup file.
@@ -67,7 +75,8 @@ pub fn write(view: &mut StoreView, out: &mut dyn Write) -> io::Result<()> {
 pub struct BackupArgs {
     /// Backup file, or a snapshot from etcd 3.4 to 3.7. `restore` also accepts an archive URL.
     pub file: PathBuf,
-    /// Accept a file without a SHA-256 checksum, such as member/snap/db copied from a stopped etcd
+    /// Accept a file without a SHA-256 checksum, such as state/store.redb of a stopped member, or
+    /// member/snap/db of a stopped etcd
     #[arg(long)]
     pub skip_hash_check: bool,
 }
@@ -81,6 +90,9 @@ impl Backup {
     pub fn open(args: &BackupArgs) -> io::Result<Self> {
         let mut file = File::open(&args.file)?;
         let bytes = file.metadata()?.len();
+        if is_store(&file) {
+            return Self::open_store_file(args, bytes);
+        }
         let is_etcd_format = etcd::Snapshot::is_in(&file)?;
         let has_hash = bytes % BLOCK_BYTES == HASH_BYTES;
         match has_hash {
@@ -102,6 +114,17 @@ impl Backup {
         Ok(Self { content, format })
     }
 
+    fn open_store_file(args: &BackupArgs, bytes: u64) -> io::Result<Self> {
+        if !args.skip_hash_check {
+            return Err(corrupt(STORE_HAS_NO_HASH));
+        }
+        let summary = read_snapshot(&open_store(&args.file)?, summary)?;
+        Ok(Self {
+            content: BackupSummary { summary, bytes },
+            format: Format::Store(args.file.clone()),
+        })
+    }
+
     /// Returns whether the backup is an etcd snapshot.
     pub fn is_etcd_format(&self) -> bool {
         matches!(self.format, Format::Etcd(_))
@@ -116,6 +139,7 @@ impl Backup {
     pub fn restore(self, store: &mut Store) -> io::Result<()> {
         match self.format {
             Format::Ours(file) => store.restore(&mut reader(file, "restoring")?),
+            Format::Store(path) => copy(&open_store(&path)?, store),
             Format::Etcd(snapshot) => {
                 let bar = progress::count("restoring", self.content.summary.records);
                 let records = bar.wrap_iter(snapshot.records()?);
@@ -133,9 +157,21 @@ impl Backup {
     pub fn write_for_etcd(self, out: &mut File) -> io::Result<()> {
         match self.format {
             Format::Ours(file) => etcd::write(&mut reader(file, "converting")?, out),
+            Format::Store(path) => {
+                read_snapshot(&open_store(&path)?, |snapshot| etcd::write(snapshot, out))
+            }
             Format::Etcd(_) => Err(io::Error::other("the backup is already an etcd snapshot")),
         }
     }
+}
+
+fn is_store(file: &File) -> bool {
+    let mut magic = [0; STORE_MAGIC.len()];
+    file.read_exact_at(&mut magic, 0).is_ok() && magic == STORE_MAGIC
+}
+
+fn open_store(path: &Path) -> io::Result<Store> {
+    Ok(Store::open(path)?)
 }
 
 /// Rewinds a file and wraps it in a reader with a progress bar.

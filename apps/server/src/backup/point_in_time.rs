@@ -1,6 +1,6 @@
 //! Reconstructs the store at a point in time from an archive, in a temporary directory.
 
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 use std::{env, thread};
 
@@ -11,7 +11,7 @@ use littleraft_archive::args::RecoveryTargetArgs;
 use littleraft_archive::{Archive, RecoveryTarget, WorkDir};
 use littleraft_cli::progress;
 
-use crate::data_dir::store_file;
+use crate::data_dir::store_file_in;
 use crate::store::Store;
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -57,7 +57,7 @@ pub(super) fn replay(
 
 /// Creates the store for one replay attempt.
 pub(super) fn empty_store(dir: &Path) -> io::Result<Store> {
-    Store::open(&store_file(dir)).map_err(io::Error::other)
+    Store::open(&store_file_in(dir)).map_err(io::Error::other)
 }
 
 /// Describes the point in time for the user.
@@ -68,17 +68,25 @@ pub(super) fn describe(state: &ReplayedState<Store>) -> String {
 /// Replaces the contents of `store` with those of `source`. The change takes effect at the next
 /// commit of `store`.
 pub(super) fn copy(source: &Store, store: &mut Store) -> io::Result<()> {
+    read_snapshot(source, |snapshot| store.restore(snapshot))
+}
+
+/// Streams a snapshot of `source` to `read`.
+pub(super) fn read_snapshot<T>(
+    source: &Store,
+    read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+) -> io::Result<T> {
     let (mut view, (from, to)) = (source.snapshot()?, io::pipe()?);
     thread::scope(|scope| {
         let writing = scope.spawn(move || {
             let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
             view.write_to(&mut to).and_then(|()| to.flush())
         });
-        let restored = store.restore(&mut BufReader::with_capacity(BUFFER_BYTES, from));
+        let result = read(&mut BufReader::with_capacity(BUFFER_BYTES, from));
         // A failure at one end of the pipe also breaks the other end, so report the root cause.
         match writing.join().expect("snapshot writer should not panic") {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-            _ => restored,
+            _ => result,
         }
     })
 }

@@ -21,7 +21,7 @@ use super::bump::{self, BUMP, BUMP_MAX};
 use super::point_in_time::{copy, describe, replay};
 use super::{Backup, BackupArgs, PointInTimeArgs};
 use crate::config::{ConfigError, MemberArgs};
-use crate::data_dir::{self, log_dir, store_file};
+use crate::data_dir::{self, state_dir, store_file};
 use crate::store::{Store, StoreError};
 
 /// The arguments of `snapshot restore`. The flags match those of etcdutl.
@@ -196,12 +196,9 @@ fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
     let (url, data_dir) = (args.archive_url()?, args.data_dir());
-    let fill = |dir: &Path| {
-        data_dir::make_staged(dir)?;
-        match url {
-            Some(url) => from_archive(args, url, member(""), dir),
-            None => from_file(args, member, dir),
-        }
+    let fill = |dir: &Path| match url {
+        Some(url) => from_archive(args, url, member(""), dir),
+        None => from_file(args, member, dir),
     };
     let (cluster, revision, origin, content) =
         Staging::new(&data_dir).restore(args.mode.access.dry_run, fill)?;
@@ -283,7 +280,8 @@ fn make(
     fill: impl FnOnce(&mut Store) -> io::Result<()>,
     explain: impl FnOnce(io::Error) -> RestoreError,
 ) -> Result<u64, RestoreError> {
-    let cluster = restore_cluster(log_dir(dir), member)?;
+    let cluster = restore_cluster(dir, member)?;
+    data_dir::make_staged(&state_dir(dir))?;
     let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(explain)?;

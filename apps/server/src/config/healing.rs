@@ -4,13 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use littleraft::cluster::Member;
 use littleraft::config::RepairOptions;
 use littleraft::error::StartError;
-use littleraft::storage::Identity;
 use littleraft_cli::times::seconds;
-use littleraft_tools::inspect::former_identity;
-
-use crate::data_dir::log_dir;
+use littleraft_tools::inspect::former_member;
 
 /// Self-healing flags.
 #[derive(Args, Clone, Debug)]
@@ -33,10 +31,6 @@ pub struct RepairArgs {
     /// them.
     #[arg(long, default_value = "168h", value_parser = seconds)]
     pub scrub_interval: Duration,
-    /// With an empty data directory, bootstrap only once all initial members are reachable. Use
-    /// this if a member can lose its entire disk, or cannot write DIR.member next to --data-dir.
-    #[arg(long)]
-    pub wait_for_all_initial_members: bool,
 }
 
 impl RepairArgs {
@@ -48,10 +42,10 @@ impl RepairArgs {
         options
     }
 
-    /// Returns the identity recorded in the member file, or `None` if self-healing is disabled.
-    pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Identity>, StartError> {
+    /// Returns this member's entry in the member file, or `None` if self-healing is disabled.
+    pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Member>, StartError> {
         if self.self_healing {
-            former_identity(data_dir, &log_dir(data_dir))
+            former_member(data_dir)
         } else {
             Ok(None)
         }

@@ -6,13 +6,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use littleraft::cluster::ReplicaId;
-use littleraft::storage::Identity;
 
-use super::addresses::{is_same, is_same_endpoint, usual};
+use super::addresses::{is_same_endpoint, usual};
+use super::recorded::Recorded;
 use super::{ConfigError, authority, listed, single};
 
 /// The default value of `--initial-cluster-token`.
 pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
+/// The default value of `--initial-advertise-peer-urls`.
+pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// The member's identity and the initial cluster.
 #[derive(Args, Clone, Debug)]
@@ -23,7 +25,7 @@ pub struct MemberArgs {
     /// Peer URL to advertise to the cluster; must match this member's entry in --initial-cluster.
     #[arg(
         long,
-        default_value = "http://localhost:2380",
+        default_value = DEFAULT_PEER_URL,
         help_heading = "Clustering"
     )]
     pub initial_advertise_peer_urls: String,
@@ -75,22 +77,15 @@ impl MemberArgs {
     /// Returns this member as recorded in its data directory, and the members in
     /// `--initial-cluster`. Once a member is initialized, `--initial-cluster` is used only to look
     /// up member names.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if `--initial-advertise-peer-urls` is not a valid URL.
-    pub fn recorded(
+    pub(super) fn recorded(
         &self,
-        identity: &Identity,
+        recorded: &Recorded,
     ) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
         let flag = "--initial-advertise-peer-urls";
         let peer_url = single(flag, &self.initial_advertise_peer_urls)?;
-        let id = identity.replica;
-        let member = identity
-            .initial_members
-            .iter()
-            .find(|member| member.id == id);
-        let address = member.map_or(authority(flag, peer_url)?, |member| &member.address);
+        let id = recorded.id;
+        let address = recorded.address.as_deref();
+        let address = address.unwrap_or(authority(flag, peer_url)?);
         let own = InitialMember {
             id,
             name: self.name.clone(),
@@ -100,7 +95,6 @@ impl MemberArgs {
         };
         let named = self.initial_cluster.iter().flat_map(|list| listed(list));
         let named = named.filter_map(|entry| initial_member_in(entry).ok());
-        let named = named.map(|named| as_recorded(named, identity));
         let others = named.filter(|other| other.id != id && other.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
         Ok((own, all))
@@ -161,16 +155,6 @@ fn initial_member_in(entry: &str) -> Result<InitialMember, ConfigError> {
     })
 }
 
-/// Assigns an initial member the ID recorded for its address.
-fn as_recorded(member: InitialMember, identity: &Identity) -> InitialMember {
-    let mut recorded = identity.initial_members.iter();
-    let recorded = recorded.find(|known| is_same(&known.address, &member.peer_address));
-    InitialMember {
-        id: recorded.map_or(member.id, |member| member.id),
-        ..member
-    }
-}
-
 fn not_in_cluster(args: &MemberArgs, initial_members: &[InitialMember]) -> ConfigError {
     ConfigError::NotInCluster {
         name: args.name.clone(),
@@ -193,6 +177,11 @@ pub(crate) fn replica_id(peer_url: &str) -> ReplicaId {
     let url = peer_url.trim().trim_end_matches('/');
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     ReplicaId(hash(&format!("http://{}", usual(address))).max(1))
+}
+
+/// Returns the ID to try if `taken` belongs to a member that has moved to another address.
+pub(crate) fn next_replica_id(taken: ReplicaId) -> ReplicaId {
+    ReplicaId(hash(&format!("after {:x}", taken.0)).max(1))
 }
 
 /// Hashes with FNV-1a, using a custom offset basis and a final mixing step. The result must be

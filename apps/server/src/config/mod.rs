@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use littleraft::cluster::ReplicaId;
 use littleraft::config::{RepairOptions, Tls};
-use littleraft::storage::Identity;
 use littleraft_archive::args::WriteArgs;
 use littleraft_archive::{Archive, Settings};
 use littleraft_cli::times::seconds;
@@ -30,11 +29,11 @@ mod healing;
 mod initial_members;
 mod limits;
 mod peer_certificates;
+mod recorded;
 mod retention;
 mod traces;
 mod urls;
 
-use crate::data_dir::recorded;
 pub use access::{Access, AccessArgs, AllowList};
 pub(crate) use addresses::{is_same, is_same_endpoint};
 pub use allowed_names::AllowedNames;
@@ -48,7 +47,7 @@ pub use client_ports::{ClientPort, PortServices};
 pub use error::ConfigError;
 pub use etcd_flags::EtcdFlags;
 pub use healing::RepairArgs;
-pub(crate) use initial_members::{DEFAULT_TOKEN, names, replica_id};
+pub(crate) use initial_members::{DEFAULT_TOKEN, names, next_replica_id, replica_id};
 pub use initial_members::{InitialMember, MemberArgs};
 pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
@@ -118,15 +117,16 @@ pub struct ServeArgs {
     /// TLS versions and cipher suites.
     #[command(flatten, next_help_heading = "TLS")]
     pub ciphers: CipherArgs,
-    /// Whether to bootstrap a new cluster from --initial-cluster or join an existing one.
+    /// Whether to bootstrap a new cluster once all members of --initial-cluster are running, or to
+    /// join an existing one after `member add`.
     #[arg(long, value_enum, default_value = "new", help_heading = "Clustering")]
     pub initial_cluster_state: ClusterState,
     /// Peer URL of any member of a running cluster to join on first start. Replaces
     /// --initial-cluster.
     #[arg(long, help_heading = "Clustering")]
     pub join: Option<String>,
-    /// New peer URL of this member, if it has moved. The cluster updates its membership
-    /// automatically.
+    /// New peer URL of this member, if it has moved. Also record it with `member update`, or the
+    /// member cannot rejoin after a loss of data.
     #[arg(long, help_heading = "Clustering")]
     pub advertise_peer_url: Option<String>,
     /// Comma-separated names of the initial members that are witnesses [default: none]; must be the
@@ -232,17 +232,6 @@ impl ServeArgs {
     fn joins(&self) -> bool {
         self.join.is_some() || self.initial_cluster_state == ClusterState::Existing
     }
-
-    /// Returns whether these flags can re-create the member `former` in an empty data directory.
-    /// The check is needed because the operator may have removed the `--initial-*` flags after the
-    /// member was initialized. The remaining flags would then describe a new single-member cluster.
-    fn is_first_start_of(&self, former: &Identity) -> bool {
-        let described = self.member.initial_members();
-        described.is_ok_and(|(own, all)| {
-            let has_others = self.join.is_some() || all.len() > 1;
-            has_others && (self.joins() || own.id == former.replica)
-        })
-    }
 }
 
 /// Parses a log level. etcd's `dpanic`, `panic` and `fatal` levels are treated as `error`.
@@ -282,15 +271,17 @@ pub struct Config {
     pub name: String,
     /// This member's peer URL.
     pub peer_url: String,
+    /// The `host:port` that this member advertises to its peers.
+    pub peer_address: String,
     /// Whether the data directory is already initialized. If so, it determines the member's
     /// identity and cluster, and the `--initial-*` flags are ignored.
     pub is_initialized: bool,
-    /// Whether this member joins, or has joined, an existing cluster instead of bootstrapping one.
+    /// Whether this member joins an existing cluster instead of bootstrapping one.
     pub joins: bool,
     /// The `host:port` of the member to contact when joining on first start.
     pub join_at: Option<String>,
-    /// This member's new `host:port`, if it has moved.
-    pub moved_to: Option<String>,
+    /// Whether a cluster with another token has confirmed that it lists this member.
+    pub is_listed: bool,
     /// Whether this member is a witness, which votes but stores no data.
     pub is_witness: bool,
     /// The initial members, sorted by ID. For a joining or already initialized member, these are
@@ -308,8 +299,6 @@ pub struct Config {
     pub archive: Option<(Archive, Settings)>,
     /// The archive flags as given, from which the restore command is built.
     pub archive_args: WriteArgs,
-    /// Whether an initial member with an empty data directory waits for all other initial members.
-    pub waits_for_all: bool,
     /// The cluster token.
     pub token: String,
     /// The ports on which the server listens for clients.
@@ -366,18 +355,12 @@ impl Config {
         check_timing(args)?;
         let data_dir = args.data_dir.clone();
         let data_dir = data_dir.unwrap_or_else(|| args.member.default_data_dir());
-        let former = args.healing.former_member(&data_dir);
-        let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
-        let recorded =
-            recorded(&data_dir).or(former.filter(|identity| !args.is_first_start_of(identity)));
+        let recorded = recorded::find(args, &data_dir)?;
         let (own, mut initial_members) = match &recorded {
-            Some(identity) => args.member.recorded(identity)?,
+            Some(recorded) => args.member.recorded(recorded)?,
             None => args.member.initial_members()?,
         };
-        let joins = match &recorded {
-            Some(identity) => identity.initial_members.is_empty(),
-            None => args.joins(),
-        };
+        let joins = args.joins();
         let is_initialized = recorded.is_some();
         if !is_initialized && !joins {
             name_witnesses(args, &mut initial_members)?;
@@ -413,14 +396,16 @@ impl Config {
         if !is_initialized && joins && args.join.is_none() && initial_members.len() == 1 {
             return Err(ConfigError::NoClusterToJoin);
         }
+        let moved_to = address_in("--advertise-peer-url", args.advertise_peer_url.as_ref())?;
         Ok(Self {
             id: own.id,
             name: own.name,
             peer_url: own.peer_url,
+            peer_address: moved_to.unwrap_or(own.peer_address),
             is_initialized,
             joins,
             join_at: address_in("--join", args.join.as_ref())?,
-            moved_to: address_in("--advertise-peer-url", args.advertise_peer_url.as_ref())?,
+            is_listed: false,
             is_witness: args.witness,
             initial_members,
             data_dir,
@@ -435,7 +420,6 @@ impl Config {
                 (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
             },
             archive_args: args.archive.clone(),
-            waits_for_all: args.healing.wait_for_all_initial_members,
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),
             client_ports,

@@ -231,6 +231,16 @@ impl Client {
         }
     }
 
+    /// Waits for the first bytes and returns whether they begin an HTTP/1 POST request. This can be
+    /// detected only on a TCP connection without TLS.
+    pub async fn is_post(&self) -> bool {
+        let Either::Left(Either::Left(stream)) = &self.stream else {
+            return false;
+        };
+        let mut begin = [0; 4];
+        stream.peek(&mut begin).await.is_ok() && begin == *b"POST"
+    }
+
     fn stream(self: Pin<&mut Self>) -> Pin<&mut Bytes> {
         Pin::new(&mut self.get_mut().stream)
     }

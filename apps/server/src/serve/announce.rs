@@ -1,8 +1,6 @@
 //! Publishes this member's name, client URLs and token verification key through the log, like
-//! etcd's member attributes. Also logs warnings while the member is waiting to join or has no
-//! leader.
+//! etcd's member attributes. Also logs warnings while the member has no leader.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,43 +12,25 @@ use crate::command::command::Kind;
 
 /// The interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The delay before the first warning, which gives the member time to contact the cluster.
-const FIRST_WARNING_DELAY: Duration = Duration::from_secs(2);
 /// How long the member may be without a leader before a warning is logged. An election finishes
 /// sooner than this, even with split votes.
 const LEADERLESS: Duration = Duration::from_secs(5);
 /// The interval between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
-/// The message logged while a new member waits for the leader's snapshot, which is its only source
-/// of the cluster membership.
-const ARRIVING: &str = "waiting for a snapshot from the leader; this member becomes active once the snapshot is \
-     installed";
 
 /// Publishes this member's attributes whenever they are missing from the store. Runs until the
 /// replica stops, because the cluster discards the attributes if the member is added again under
 /// the same ID.
-pub async fn announce(api: Arc<Api>, peer_url: String, listens: Vec<SocketAddr>) {
-    let mut warn_at = Instant::now() + FIRST_WARNING_DELAY;
+pub async fn announce(api: Arc<Api>) {
+    let mut warn_at = Instant::now();
     let mut lost_at = Instant::now();
-    let (mut has_seen_leader, mut has_published) = (false, false);
+    let mut has_published = false;
     loop {
-        let is_member = |id| id == api.id;
         let (status, own) = (api.node.status(), api.own_attributes());
         if status.stopped.is_some() {
             return;
         }
-        if !status.members.iter().any(|member| is_member(member.id)) {
-            // A nonzero term means that a leader has contacted this replica, so the replica has
-            // been added to the cluster. The replica may nevertheless have no leader at this
-            // moment, because a slow link can interrupt contact with the leader.
-            if status.term > 0 && !std::mem::replace(&mut has_seen_leader, true) {
-                tracing::info!("{ARRIVING}");
-            }
-            if !has_seen_leader && Instant::now() >= warn_at {
-                warn_at += WARNING_INTERVAL;
-                warn_not_a_member(&own.name, &peer_url, &listens);
-            }
-        } else if status.leader.is_none() {
+        if status.leader.is_none() {
             if Instant::now() >= warn_at.max(lost_at + LEADERLESS) {
                 warn_at = Instant::now() + WARNING_INTERVAL;
                 warn_no_leader(&status.members);
@@ -86,16 +66,6 @@ fn missing_attributes(
     let unnamed = witnesses.filter(|member| !stored.contains_key(&member.id.0));
     let unnamed = unnamed.filter_map(|member| api.known.get(&member.id.0));
     own.into_iter().chain(unnamed).cloned().collect()
-}
-
-fn warn_not_a_member(name: &str, peer_url: &str, listens: &[SocketAddr]) {
-    let listens: Vec<_> = listens.iter().map(SocketAddr::to_string).collect();
-    tracing::warn!(
-        "waiting for the leader to contact this member; if it is new, run `little-raft member add \
-         {name} --peer-urls={peer_url}`; otherwise, check that the cluster has a leader, and that \
-         the peer URL reaches the listen address {}",
-        listens.join(" and ")
-    );
 }
 
 fn warn_no_leader(members: &[Member]) {

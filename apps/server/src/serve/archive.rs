@@ -7,9 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 use apps_common::{ArchiveHandle, RestoreCommand, raise_log_retention};
 use littleraft::{Builder, Replica};
 use littleraft_archive::Staging;
-use sd_notify::NotifyState;
 
-use super::{ServeError, notify};
+use super::ServeError;
 use crate::api::Api;
 use crate::config::Config;
 use crate::store::Store;
@@ -24,11 +23,7 @@ pub(super) fn attach(config: &Config, builder: Builder<Store>) -> Builder<Store>
         return builder;
     };
     let command = restore_command(config);
-    archive.attach(raise_log_retention(builder), move || {
-        // The member may wait indefinitely, which must not block `systemctl start`.
-        notify(NotifyState::Ready);
-        command.hint()
-    })
+    archive.attach(raise_log_retention(builder), move || command.hint())
 }
 
 fn restore_command(config: &Config) -> RestoreCommand {

@@ -52,6 +52,13 @@ pub enum ServeError {
         /// Whether the member was started as a witness.
         is_witness: bool,
     },
+    /// The data directory has a store but no log, and the member cannot be repaired.
+    #[error(
+        "the data directory has a store but no log; move the directory aside, and then either \
+         start this member empty to rejoin its cluster, or create a new cluster with `little-raft \
+         snapshot restore --skip-hash-check` from a copy of state/store.redb"
+    )]
+    StoreWithoutLog,
     /// The replica failed to start.
     #[error("the replica cannot start: {0}{hint}", hint = start_hint(.0))]
     Start(StartError),
@@ -81,6 +88,7 @@ impl From<StartError> for ServeError {
         match error {
             StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
             StartError::NotAWitness { .. } => Self::RoleMismatch { is_witness: true },
+            StartError::StateWithoutLog => Self::StoreWithoutLog,
             error => Self::Start(error),
         }
     }
@@ -106,7 +114,7 @@ impl ServeError {
                 StopReason::Corrupt(_)
                 | StopReason::CorruptState(_)
                 | StopReason::Diverged { .. }
-                | StopReason::RolledBack
+                | StopReason::Replaced
                 | StopReason::ClusterConflict { .. },
             )
             | Self::Start(
@@ -114,9 +122,10 @@ impl ServeError {
                 | StartError::CorruptState(_)
                 | StartError::Diverged { .. }
                 | StartError::ClusterConflict { .. }
-                | StartError::RolledBack
+                | StartError::ExistingState
                 | StartError::ForeignState,
             )
+            | Self::StoreWithoutLog
             | Self::Restart {
                 is_corrupt: true, ..
             } => ExitCode::from(3),

@@ -11,11 +11,11 @@ use littleraft::error::{StartError, StopReason};
 use littleraft::{Builder, Replica};
 use tokio::sync::{oneshot, watch};
 
-use super::member_id::IdWatcher;
 use super::process::api_runtime;
 use super::startup::StartupGuard;
 use super::{
-    Monitoring, Port, ServeError, api, archive, open_ports, replica_builder, serve_api, tokens,
+    Monitoring, ServeError, api, archive, joining, open_ports_early, replica_builder, serve_api,
+    tokens,
 };
 use crate::api::repairing;
 use crate::config::Config;
@@ -51,21 +51,20 @@ pub(super) fn serve(
     config: &Config,
     monitoring: &Monitoring,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
-    watcher: &mut IdWatcher,
     stopping: &watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
     let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
     super::check_peer_ports(config)?;
+    archive::finish_restore(config)?;
     data_dir::claim(&config.data_dir, false)?;
     let builder = archive::attach(config, replica_builder(config, monitoring));
-    archive::finish_restore(config)?;
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
-    let Some(replica) = runtime.block_on(start(builder, open, &shared, stopping.clone()))? else {
+    let starting = start(config, builder, open, &shared, &early, stopping.clone());
+    let Some(replica) = runtime.block_on(starting)? else {
         return Ok(None);
     };
-    watcher.start(config, &replica)?;
     let ended = loop {
         let opened = lock(&shared);
         let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
@@ -108,20 +107,14 @@ pub(super) fn serve(
     }
 }
 
-async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), ServeError> {
-    let ports = open_ports(config).await?.into_iter();
-    let early = StartupGuard::begin();
-    let ports = ports.map(|(clients, content)| (early.answer(clients), content));
-    let ports = ports.collect();
-    Ok((early, ports))
-}
-
-/// Starts the replica, which first attempts to repair the store and the log if they are corrupt.
+/// Starts the replica, and waits until it has entered its cluster or is waiting for a repair.
 /// Returns `None` if a shutdown signal arrives first.
 async fn start(
+    config: &Config,
     builder: Builder<Store>,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
     shared: &Shared,
+    early: &StartupGuard,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<Option<Replica<Store>>, ServeError> {
     let (sender, mut started) = oneshot::channel();
@@ -147,20 +140,12 @@ async fn start(
     let explain = |error: StartError| lock(shared).failure.take().unwrap_or_else(|| error.into());
     let started = started.expect("startup thread should not panic");
     let replica = started.map_err(explain)?;
-    tokio::select! {
-        biased;
-        started = replica.started() => return started.map(|()| Some(replica)).map_err(explain),
-        _ = stopping.wait_for(|stop| *stop) => {}
+    let waited = joining::wait(config, &replica, early, stopping).await;
+    if waited.map_err(explain)? {
+        return Ok(Some(replica));
     }
-    let stopped = replica.stop().await;
     let failure = lock(shared).failure.take();
-    match failure.or(stopped
-        .err()
-        .map(|reason| StartError::Stopped(reason).into()))
-    {
-        Some(error) => Err(error),
-        None => Ok(None),
-    }
+    failure.map_or(Ok(None), Err)
 }
 
 fn start_replica(

@@ -7,10 +7,9 @@ mod compactor;
 mod dashboard;
 mod error;
 mod full_member;
+mod joining;
 pub mod lessor;
-mod member_id;
 mod parent;
-mod peers;
 mod process;
 mod scrub;
 mod startup;
@@ -38,10 +37,8 @@ use crate::api::dispatch::Routers;
 use crate::api::witness::Witness;
 use crate::api::{Api, BACKUPS_MAX, Jwt, Simple, Terminator, Tokens};
 use crate::command::MemberAttributes;
-use crate::config::{
-    self, Address, AuthToken, Config, DEFAULT_TOKEN, PortServices, ServeArgs, environment,
-};
-use crate::data_dir::{self, log_dir, store_file};
+use crate::config::{self, Address, AuthToken, Config, PortServices, ServeArgs, environment};
+use crate::data_dir::{self, state_dir};
 use crate::metrics::Metrics;
 use crate::node::{Node, until};
 use crate::port::connections::{self, Clients};
@@ -53,7 +50,7 @@ use crate::traces::Traces;
 use crate::watch::Hub;
 use announce::announce;
 pub use error::ServeError;
-use member_id::IdWatcher;
+use startup::StartupGuard;
 
 /// The grace period for in-flight requests during shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -171,6 +168,15 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
     Ok(ports)
 }
 
+/// Binds the client ports, and begins the startup phase on them.
+async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), ServeError> {
+    let ports = open_ports(config).await?.into_iter();
+    let early = StartupGuard::begin();
+    let ports = ports.map(|(clients, content)| (early.answer(clients), content));
+    let ports = ports.collect();
+    Ok((early, ports))
+}
+
 /// Checks that the peer ports are available. This check detects a port conflict early, because the
 /// replica does not bind the ports until it has opened its data directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
@@ -185,7 +191,7 @@ fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
 }
 
 /// Converts the replica's stop reason, if any, to the result of the process.
-fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError> {
+fn conclude(ended: Option<StopReason>) -> Result<(), ServeError> {
     tracing::info!("stopped");
     match ended {
         None => Ok(()),
@@ -199,9 +205,6 @@ fn conclude(config: &Config, ended: Option<StopReason>) -> Result<(), ServeError
             );
             Ok(())
         }
-        Some(StopReason::RoleMismatch) => Err(ServeError::RoleMismatch {
-            is_witness: config.is_witness,
-        }),
         Some(reason) => Err(reason.into()),
     }
 }
@@ -218,12 +221,7 @@ async fn serve_api(
     let closing = api.node.closing(stopping.clone());
     let data_dir = config.data_dir.display();
     tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
-    let announcing = announce(
-        Arc::clone(&api),
-        config.peer_url.clone(),
-        config.peer_addresses.clone(),
-    );
-    let announcing = tokio::spawn(announcing);
+    let announcing = tokio::spawn(announce(Arc::clone(&api)));
     tokio::spawn(dashboard::show_archive_lag(Arc::clone(&api)));
     tokio::spawn({
         let (api, stopping) = (Arc::clone(&api), closing);
@@ -243,9 +241,8 @@ async fn serve_api(
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
-        let (api, peers) = (Arc::clone(&api), peers::client(config));
-        let reader = api.reader.clone();
-        let is_dispensable = move || scrub::is_dispensable(&api.node.status(), &peers);
+        let (reader, node) = (api.reader.clone(), api.node.clone());
+        let is_dispensable = move || node.status().others_form_majority;
         tokio::spawn(scrub::run(reader, interval, is_dispensable));
     }
     let routers = Routers {
@@ -272,16 +269,17 @@ async fn serve_api(
 async fn witness(
     config: &Config,
     monitoring: &Monitoring,
-    watcher: &mut IdWatcher,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
-    let ports = open_ports(config).await?;
+    let (early, ports) = open_ports_early(config).await?;
     check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, true)?;
     let metrics = monitoring.metrics.clone();
     let replica = replica_builder(config, monitoring).start_witness()?;
-    replica.started().await?;
-    watcher.start(config, &replica)?;
+    if !joining::wait(config, &replica, &early, stopping.clone()).await? {
+        return Ok(None);
+    }
+    drop(early);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
     let witness = Arc::new(Witness {
@@ -379,36 +377,10 @@ fn request_timeout(config: &Config) -> Duration {
 
 fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
     let metrics = monitoring.metrics.clone();
-    let initial_members = config.initial_members.iter();
-    let witnesses = initial_members.clone().filter(|member| member.is_witness);
-    // An initialized replica reads the other members from its log.
-    let members = initial_members.filter(|member| !config.is_initialized || member.id == config.id);
-    let members = members.map(|member| (member.id, &member.peer_address[..]));
-    let mut builder = monitoring.recorder.attach(Replica::builder(config.id));
+    let builder = monitoring.recorder.attach(Replica::builder(config.id));
+    let mut builder = joining::configure(config, builder);
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
-    }
-    let own = config
-        .initial_members
-        .iter()
-        .find(|member| member.id == config.id);
-    let mut builder = match (&config.join_at, own) {
-        (Some(member), Some(own)) if !config.is_initialized => {
-            builder.join([member]).address(&own.peer_address)
-        }
-        _ if config.joins || config.is_initialized => builder
-            .members(members)
-            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true),
-        _ => builder.members(members),
-    };
-    // If no member responds to the join request, the server exits and leaves retries to the service
-    // manager.
-    builder = builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
-    if let Some(address) = &config.moved_to {
-        builder = builder.address(address);
-    }
-    if config.waits_for_all {
-        builder = builder.bootstrap(|bootstrap| bootstrap.wait_for_all = true);
     }
     let timing = Timing {
         heartbeat: config.heartbeat,
@@ -418,17 +390,8 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         builder = builder.listen(address.to_string());
     }
     builder
-        .bootstrap(|bootstrap| {
-            bootstrap
-                .witnesses
-                .extend(witnesses.map(|member| member.id));
-            // A joining member needs no token, so the default must not contradict the cluster's.
-            if !config.joins || config.token != DEFAULT_TOKEN {
-                bootstrap.token.clone_from(&config.token);
-            }
-        })
-        .data_dir(log_dir(&config.data_dir))
-        .layout(&config.data_dir, [store_file(&config.data_dir)])
+        .data_dir(&config.data_dir)
+        .state_dir(state_dir(&config.data_dir))
         .repair(|repair| repair.clone_from(&config.healing))
         .timing(timing)
         .options(|options| {
@@ -498,9 +461,8 @@ async fn serve_all(
     failure
 }
 
-/// Notifies systemd if the service has `Type=notify`. The server reports readiness even without a
-/// leader, because systemd would otherwise kill the server while it is waiting for the other
-/// members to start.
+/// Notifies systemd if the service has `Type=notify`. The server reports readiness to systemd even
+/// while it waits for other members, because `systemctl start` would otherwise block until they run.
 pub(crate) fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!(%error, "cannot reach the service manager at NOTIFY_SOCKET");

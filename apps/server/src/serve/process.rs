@@ -1,13 +1,12 @@
 //! Process lifecycle: signal handling and tokio runtimes.
 
-use littleraft::error::StopReason;
+use littleraft::error::{JoinRejection, StartError, StopReason};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
-use super::member_id::{self, IdWatcher};
 use super::{
-    Monitoring, ServeError, certificate_expiry, conclude, full_member, log_settings, parent,
-    witness,
+    Monitoring, ServeError, certificate_expiry, conclude, full_member, joining, log_settings,
+    parent, witness,
 };
 use crate::config::{Config, ServeArgs};
 
@@ -23,21 +22,23 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     // Unlike the API's runtime, this runtime lives as long as the process.
     let outer = runtime(1)?;
     let stopping = outer.block_on(async { stop_signal() })?;
-    let mut listed = None;
+    let mut config = Config::new(args)?;
+    log_settings(&config);
     loop {
-        let mut config = Config::new(args)?;
-        if let Some(listed) = listed.take().or_else(|| member_id::find(&config)) {
-            member_id::adopt(&mut config, &listed);
+        let error = match run(&config, &outer, &stopping) {
+            Ok(ended) => return conclude(ended),
+            Err(error) => error,
+        };
+        let ServeError::Start(StartError::NotAccepted { reason, .. }) = &error else {
+            return Err(error);
+        };
+        if *reason == JoinRejection::Witness {
+            let is_witness = config.is_witness;
+            return Err(ServeError::RoleMismatch { is_witness });
         }
-        let mut watcher = IdWatcher::default();
-        let ended = run(&config, &outer, &mut watcher, &stopping)?;
-        // Only the watcher stops the replica without a signal.
-        if ended == Some(StopReason::Requested) {
-            listed = watcher.finish(&config);
-        }
-        if listed.is_none() {
-            return conclude(&config, ended);
-        }
+        config = joining::corrected(&config, reason).ok_or(error)?;
+        let (id, address) = (config.id, &config.peer_address);
+        tracing::info!("joining the running cluster as member {id} at {address}");
     }
 }
 
@@ -45,17 +46,15 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
 fn run(
     config: &Config,
     outer: &Runtime,
-    watcher: &mut IdWatcher,
     stopping: &watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
-    log_settings(config);
     let monitoring = Monitoring::new(config);
     outer.block_on(async { certificate_expiry::watch(config, &monitoring.metrics) });
     if config.is_witness {
-        api_runtime()?.block_on(witness(config, &monitoring, watcher, stopping.clone()))
+        api_runtime()?.block_on(witness(config, &monitoring, stopping.clone()))
     } else {
         let open = full_member::opener(config);
-        full_member::serve(config, &monitoring, open, watcher, stopping)
+        full_member::serve(config, &monitoring, open, stopping)
     }
 }
 

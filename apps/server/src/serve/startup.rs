@@ -1,16 +1,18 @@
-//! The startup phase, in which the store is loaded or fetched. This phase can take minutes for a
-//! large store, so a supervisor could conclude that the server has hung and kill it. To prevent
-//! that, the server answers `/livez` and extends systemd's startup timeout during this phase.
+//! The startup phase, in which the store is loaded and the member enters its cluster. This phase
+//! can take minutes, so a supervisor could conclude that the server has hung and kill it. To
+//! prevent that, the server answers `/livez` and extends systemd's startup timeout. The other
+//! endpoints report why the member is not ready.
 //!
-//! gRPC connections are left pending until startup completes, so that their clients use other
-//! members in the meantime. A repair may wait for the other members indefinitely, so while one is
-//! in progress, the server reports that it is ready and rejects all requests with the reason.
+//! gRPC connections and gateway requests are left pending until startup completes, so that their
+//! clients wait or use other members. While a repair waits for the other members, the server
+//! rejects all requests with the reason instead.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{StatusCode, header};
-use axum::routing::get;
+use axum::http::{StatusCode, Uri, header};
+use axum::response::IntoResponse;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc::channel;
 use tokio::sync::watch;
@@ -20,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::tokio_stream::StreamExt;
 
 use super::notify;
+use crate::api::health_page;
 use crate::port::connections::{Client, Clients};
 use crate::port::handler::Handler;
 use crate::port::http::serve_client;
@@ -32,7 +35,10 @@ const EXTENSION_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct StartupGuard {
     /// The router for all requests, once a repair is in progress.
     repairing: watch::Sender<Option<Router>>,
+    /// Why the member is not serving yet.
+    reason: watch::Sender<String>,
     ended: CancellationToken,
+    has_waited: Cell<bool>,
     news: AbortHandle,
 }
 
@@ -53,9 +59,19 @@ impl StartupGuard {
         });
         Self {
             repairing: watch::Sender::new(None),
+            reason: watch::Sender::new("loading the store".into()),
             ended: CancellationToken::new(),
+            has_waited: Cell::new(false),
             news: news.abort_handle(),
         }
+    }
+
+    /// Reports to clients and to systemd that the member is waiting for other members.
+    pub fn report_wait(&self, reason: String) {
+        if !self.has_waited.replace(true) {
+            notify(NotifyState::Ready);
+        }
+        self.reason.send_replace(reason);
     }
 
     /// Serves all clients with `router` until the phase ends, and notifies systemd.
@@ -68,7 +84,8 @@ impl StartupGuard {
     /// held until startup completes.
     pub fn answer(&self, mut clients: Clients) -> Clients {
         let (waiting, served) = channel(1);
-        let phase = (self.repairing.subscribe(), self.ended.clone());
+        let pages = pages(self.reason.subscribe());
+        let phase = (pages, self.repairing.subscribe(), self.ended.clone());
         tokio::spawn(async move {
             loop {
                 let client = tokio::select! {
@@ -76,9 +93,9 @@ impl StartupGuard {
                     () = waiting.closed() => return,
                 };
                 let Some(client) = client else { return };
-                let (waiting, (repairing, ended)) = (waiting.clone(), phase.clone());
+                let (waiting, (pages, repairing, ended)) = (waiting.clone(), phase.clone());
                 tokio::spawn(async move {
-                    if let Some(client) = answer_early(client, repairing, ended).await {
+                    if let Some(client) = answer_early(client, pages, repairing, ended).await {
                         // Sending fails only if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
@@ -96,19 +113,21 @@ impl Drop for StartupGuard {
     }
 }
 
-/// Serves any client during a repair, and an HTTP/1 client during the rest of startup. For any
-/// other client, waits until startup completes and then returns the client.
+/// Serves any client during a repair, and `pages` to an HTTP/1 client during the rest of startup.
+/// For a gRPC or gateway client, waits until startup completes and then returns the client.
 async fn answer_early(
     client: Client,
+    pages: Router,
     mut repairing: watch::Receiver<Option<Router>>,
     ended: CancellationToken,
 ) -> Option<Client> {
     let repair_router = async { repairing.wait_for(Option::is_some).await.ok()?.clone() };
+    let requests_page = async { client.is_http1().await && !client.is_post().await };
     let router = tokio::select! {
         biased;
         () = ended.cancelled() => None,
         Some(router) = repair_router => Some(router),
-        true = client.is_http1() => Some(pages()),
+        true = requests_page => Some(pages),
         () = client.connection.login.closed() => return None,
     };
     let Some(router) = router else {
@@ -125,16 +144,16 @@ async fn answer_early(
 
 /// Returns the startup router. Every response closes the connection, so that the next request can
 /// reach the fully started server.
-fn pages() -> Router {
-    let end = [(header::CONNECTION, "close")];
-    let starting = (
-        StatusCode::SERVICE_UNAVAILABLE,
-        end.clone(),
-        "the server is starting: loading the store\n",
-    );
-    Router::new()
-        .route("/livez", get(move || async move { (end, "ok\n") }))
-        .fallback(move || async move { starting })
+fn pages(reason: watch::Receiver<String>) -> Router {
+    Router::new().fallback(move |uri: Uri| async move {
+        let reason = format!("the server is starting: {}", *reason.borrow());
+        let page = match uri.path() {
+            "/livez" => "ok\n".into_response(),
+            "/health" => health_page(&reason),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n").into_response(),
+        };
+        ([(header::CONNECTION, "close")], page)
+    })
 }
 
 #[cfg(test)]

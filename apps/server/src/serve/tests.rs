@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clap::Parser;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::*;
 use crate::command::command::Kind;
@@ -17,19 +18,16 @@ struct Line {
     args: ServeArgs,
 }
 
-/// Returns the configuration of one member of a two-member cluster. The other member is down, so no
-/// entry is committed and no write can reveal corruption in the store.
-fn one_of_two(data_dir: &std::path::Path) -> Config {
+/// Returns the configuration of a sole member.
+fn sole_member(data_dir: &std::path::Path) -> Config {
     let port = TcpListener::bind(("127.0.0.1", 0)).and_then(|free| free.local_addr());
     let url = format!(
         "http://{}",
         port.expect("a loopback port should be available")
     );
     let data_dir = data_dir.display().to_string();
-    let both = format!("default={url},other=http://127.0.0.1:9");
     let flags = [
         ["--data-dir", &data_dir],
-        ["--initial-cluster", &both],
         ["--listen-peer-urls", &url],
         ["--initial-advertise-peer-urls", &url],
     ];
@@ -37,16 +35,15 @@ fn one_of_two(data_dir: &std::path::Path) -> Config {
     Config::new(&Line::parse_from(line).args).expect("flags should be valid")
 }
 
-/// Returns a store containing a key that predates the log.
-fn with_a_key(file: &File, key: &Bytes) -> Store {
+/// Returns a store containing a key, at the given position.
+fn with_a_key(file: &File, key: &Bytes, (before, library): (LogId, LibraryState)) -> Store {
     let mut store = corruption::open(file).unwrap();
     let put = encode(Kind::Put(PutRequest {
         key: key.clone(),
         ..PutRequest::default()
     }));
-    let before = LogId::default();
     store.execute(before, 0, &put).unwrap();
-    store.commit(before, &LibraryState::default()).unwrap();
+    store.commit(before, &library).unwrap();
     store.flush().unwrap();
     store
 }
@@ -55,11 +52,13 @@ fn with_a_key(file: &File, key: &Bytes) -> Store {
 fn corruption_found_by_a_read_stops_the_server() {
     let data_dir = format!("little-raft-serve-{}", std::process::id());
     let data_dir = std::env::temp_dir().join(data_dir);
-    let mut config = one_of_two(&data_dir);
+    let mut config = sole_member(&data_dir);
     config.client_ports.clear();
     let key = Bytes::from_static(b"key");
     let file = File::default();
-    let store = with_a_key(&file, &key);
+    let restoration = Restoration::new(config.id, [(config.id, &config.peer_address)], "backup");
+    restore_cluster(&data_dir, &restoration).unwrap();
+    let store = with_a_key(&file, &key, restoration.machine_at());
     let reader = store.reader();
     let (_stop, stopping) = watch::channel(false);
     let (sender, ended) = std::sync::mpsc::channel();
@@ -70,11 +69,15 @@ fn corruption_found_by_a_read_stops_the_server() {
             &config,
             &Monitoring::new(&config),
             open,
-            &mut IdWatcher::default(),
             &stopping,
         ))
     });
 
+    // After this write, only a read can reveal the corruption.
+    while reader.attributes().is_empty() {
+        let early = ended.recv_timeout(Duration::from_millis(10));
+        assert!(early.is_err(), "{early:?}");
+    }
     let request = RangeRequest {
         key,
         ..RangeRequest::default()
@@ -92,7 +95,7 @@ fn corruption_found_by_a_read_stops_the_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scrub_finds_corruption_in_unread_data() {
     let file = File::default();
-    let store = with_a_key(&file, &Bytes::from_static(b"key"));
+    let store = with_a_key(&file, &Bytes::from_static(b"key"), Default::default());
     let reader = store.reader();
     assert_eq!(reader.scrub(Default::default(), 1 << 20).unwrap(), None);
     file.rot();
@@ -106,4 +109,20 @@ async fn scrub_finds_corruption_in_unread_data() {
     ended.expect("scrub should stop at the corruption");
     assert!(matches!(reader.failure(), Some(StoreError::Corrupt { .. })));
     assert_eq!(checks.load(Ordering::SeqCst), 2);
+}
+
+#[test]
+fn moved_member_does_not_join_under_another_id() {
+    let takes_another_id = |flags: &[&str]| {
+        let common = ["serve", "--join", "http://127.0.0.1:1"];
+        let config = Config::new(&Line::parse_from([&common, flags].concat()).args);
+        let config = config.expect("flags should be valid");
+        let listed = littleraft::error::JoinRejection::OtherAddress("127.0.0.1:2".into());
+        joining::corrected(&config, &listed).is_some_and(|next| next.id != config.id)
+    };
+    assert!(takes_another_id(&[]));
+    assert!(!takes_another_id(&[
+        "--advertise-peer-url",
+        "http://127.0.0.1:3"
+    ]));
 }

@@ -99,7 +99,7 @@ impl Deadlines {
     }
 
     /// Returns all lease IDs, earliest deadline first.
-    pub fn ids(&self) -> Vec<i64> {
+    pub fn lease_ids(&self) -> Vec<i64> {
         let mut ids: Vec<_> = self.ends.iter().map(|(id, end)| (*end, *id)).collect();
         ids.sort_unstable();
         ids.into_iter().map(|(_, id)| id).collect()

@@ -140,7 +140,7 @@ impl Reader {
     /// Returns all lease IDs, ordered by this replica's view of their deadlines.
     pub fn leases(&self) -> Vec<i64> {
         let _turn = self.shared.turn_for_leases();
-        self.shared.read().leases.ends.ids()
+        self.shared.read().leases.ends.lease_ids()
     }
 
     /// Subscribes to the earliest lease deadline as of the latest commit. Renewed leases may expire

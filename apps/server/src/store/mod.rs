@@ -381,6 +381,14 @@ impl DurableStateMachine for Store {
         (state.durable.position, state.durable.library.clone())
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        let (state, empty) = (self.shared().read(), Checkpoint::default());
+        Ok(
+            state.committed.revision == empty.revision
+                && state.committed.registry == empty.registry,
+        )
+    }
+
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         Some(self.staging.clone()?)
     }

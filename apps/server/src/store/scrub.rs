@@ -5,7 +5,7 @@ use std::path::Path;
 use super::Reader;
 use super::error::StoreError;
 use super::record::{HEADER_BYTES, Revision};
-use crate::data_dir::log_dir;
+use crate::data_dir::has_log;
 
 impl Reader {
     /// Checks that the store file still exists, because writes to a deleted file succeed silently.
@@ -18,10 +18,7 @@ impl Reader {
         // If the whole data directory was deleted, the log is also missing. The replica detects and
         // reports that case, so it is ignored here.
         let is_deleted = health.path.try_exists().is_ok_and(|exists| !exists)
-            && health
-                .path
-                .parent()
-                .is_some_and(|dir| log_dir(dir).join("manifest").exists());
+            && health.path.ancestors().nth(2).is_some_and(has_log);
         if is_deleted {
             Err(health.corrupt("it was deleted or renamed while in use".into()))
         } else {

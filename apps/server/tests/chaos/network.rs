@@ -171,12 +171,12 @@ struct Servers {
 }
 
 impl Servers {
-    /// Returns the server that has sent a greeting, or 0 if the connection is for requests. A server
-    /// welcomes dialers with the same endpoint ID, so a new ID is found by greeting all servers.
+    /// Returns the server that has sent a greeting. A server welcomes dialers with the same
+    /// endpoint ID, so a new ID is found by greeting all servers.
     async fn identify(&self, greeting: &[u8]) -> io::Result<u16> {
         let endpoint = endpoint_at(greeting, HEAD_BYTES)?;
         let known = self.endpoints.lock().unwrap().get(&endpoint).copied();
-        if let Some(server) = known.or((endpoint == 0).then_some(0)) {
+        if let Some(server) = known {
             return Ok(server);
         }
         let mut welcomes = JoinSet::new();

@@ -58,20 +58,19 @@ where
 
 /// Sends an HTTP GET request and returns the response, including its headers.
 pub fn http(address: &str, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("server should accept connections");
-    stream
-        .set_read_timeout(Some(TIMEOUT))
-        .expect("timeout should be set");
+    try_http(address, path).expect("server should respond")
+}
+
+fn try_http(address: &str, path: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     write!(
         stream,
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    )
-    .expect("request should be sent");
+    )?;
     let mut answer = String::new();
-    stream
-        .read_to_string(&mut answer)
-        .expect("server should respond");
-    answer
+    stream.read_to_string(&mut answer)?;
+    Ok(answer)
 }
 
 /// Returns a URL with a free port. The scheme is `https` if `flags` contains one of the flags in
@@ -303,6 +302,11 @@ impl Server {
     /// Returns the client address as `host:port`.
     pub fn address(&self) -> &str {
         self.client_url.trim_start_matches("http://")
+    }
+
+    /// Returns whether `/readyz` succeeds, which requires the member to be a voter.
+    pub fn is_ready(&self) -> bool {
+        try_http(self.address(), "/readyz").is_ok_and(|page| page.starts_with("HTTP/1.1 200"))
     }
 
     pub fn client(&self) -> Client {

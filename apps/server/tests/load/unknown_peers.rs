@@ -113,16 +113,16 @@ fn replica_of_another_cluster_is_rejected() {
         let args = ["serve", "--name=unknown", "--initial-cluster-token=other"];
         let cluster = initial_members.join(",");
         let mut unknown = Server::start_member(PROGRAM.as_ref(), &args, &own, &cluster);
-        let text = "belongs to cluster ";
         three
-            .until("a log message about the other cluster", async |three| {
-                let logged = fs::read_to_string(three.replicas.log(0)).ok()?;
-                logged.contains(text).then_some(())
+            .until("the leader to log the reason", async |three| {
+                let mut logs = (0..COUNT).flat_map(|it| fs::read_to_string(three.replicas.log(it)));
+                logs.any(|log| log.contains("cannot admit replica"))
+                    .then_some(())
             })
             .await;
         three
             .until("the rejected peer to log the reason", async |_| {
-                unknown.logged().contains("cluster").then_some(())
+                unknown.logged().contains("does not list").then_some(())
             })
             .await;
         three.more(&writer, 50).await;

@@ -638,9 +638,10 @@ fn wiped_member_rejoins_without_the_archive() {
     let store = std::path::Path::new(&archive.url).parent().unwrap();
     fs::remove_dir_all(store).unwrap();
     fs::write(store, "a file in place of the store's directory").unwrap();
+    let before = three[0].logged().len();
     three[0].restart();
     until("the member to wait", || {
-        three[0].logged().contains("the archive is unreachable")
+        three[0].logged()[before..].contains("needs all initial members")
     });
     three[1..].iter_mut().for_each(Server::restart);
     assert_eq!(soon(&three[0].client_url, &["get", "key"]), "key\nvalue\n");

@@ -119,12 +119,7 @@ fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
     let new = cluster(&restored);
     three[0].restart();
     until("the restored server to be rejected", || {
-        three[1]
-            .logged()
-            .contains(&format!("it belongs to cluster {new}, this replica to"))
-            || three[0]
-                .logged()
-                .contains(&format!(", this replica to {new}"))
+        three[0].logged().contains("it belongs to another cluster")
     });
     let others = urls[1..].join(",");
     soon(&others, &["put", "key0", "of the old"]);
@@ -260,7 +255,7 @@ fn restore_into_existing_empty_directory() {
     remove_data(&one);
     let dir = one.flag("--data-dir");
     // The second directory is left over from an interrupted restore.
-    for inside in ["lost+found", "restoring/raft"] {
+    for inside in ["lost+found", "restoring/partial"] {
         fs::create_dir_all(Path::new(&dir).join(inside)).expect("directory should be created");
     }
     let before = fs::metadata(&dir).expect("path should exist").ino();

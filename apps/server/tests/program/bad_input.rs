@@ -93,7 +93,7 @@ fn data_directory_overrides_initial_flags() {
 #[test]
 fn newer_format_is_rejected_and_left_intact() {
     let mut kept = SeededServer::killed();
-    let path = kept.data().join("raft/identity");
+    let path = kept.data().join("identity");
     let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
     newer[8..12].copy_from_slice(&99_u32.to_le_bytes());
@@ -149,7 +149,7 @@ fn malformed_urls_and_clusters_are_usage_errors() {
 fn flipped_byte_in_log_is_reported_as_corruption() {
     let mut kept = SeededServer::killed();
     // If the store had been flushed before the kill, the server would not need the entry.
-    fs::remove_file(kept.data().join("store.redb")).expect("store should exist");
+    fs::remove_file(kept.data().join("state/store.redb")).expect("store should exist");
     let path = kept.segment();
     let old = fs::read(&path).expect("path should exist");
     let at = place(&old, value(WRITES / 2).as_bytes());

@@ -8,7 +8,8 @@ use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
-use crate::common::{Server, TIMEOUT, disable_elections, free_url};
+use crate::common::{Server, TIMEOUT, disable_elections, free_url, http};
+use crate::ctl::until;
 
 async fn put(servers: &[Server], from: usize, key: &str) {
     put_value(servers, from, key, Bytes::from_static(b"value")).await;
@@ -146,19 +147,35 @@ fn lagging_replica_catches_up_after_compaction() {
 #[test]
 fn a_replica_listens_on_all_its_peer_urls() {
     let mut server = Server::ours();
-    block_on(count(&server));
+    block_on(put(std::slice::from_ref(&server), 0, "key"));
     server.kill();
-    let first = server.flag("--listen-peer-urls");
-    let second = free_url();
+    let (first, second) = (server.flag("--listen-peer-urls"), free_url());
     server.set_flag("--listen-peer-urls", &format!("{first},{second}"));
     server.restart();
-    block_on(count(&server));
-    let received = [first, second].map(|url| {
-        let address = url.trim_start_matches("http://");
-        let transport = littleraft::cluster::TcpCluster::new(Vec::new(), None);
-        let status =
-            littleraft::status::PeerProbe::new(transport).status(&[address.into()], TIMEOUT);
-        status.first().expect("server should respond").cluster
-    });
-    assert_eq!(received[0], received[1]);
+    let joiner = Server::joining_at("two", &free_url(), &second);
+    assert_eq!(block_on(count(&joiner)), 1);
+}
+
+#[test]
+fn initial_members_wait_for_each_other() {
+    let full = ["--initial-witnesses", "m1"];
+    let witness = [full[0], full[1], "--witness"];
+    // The invalid flag keeps the last member from starting.
+    let late = [full[0], full[1], "--log-level", "invalid"];
+    let mut three = Server::group(&[&full, &witness, &late]);
+    let missing = format!("waiting for m2={}", three[2].flag("--listen-peer-urls"));
+    for server in &mut three[..2] {
+        until("the reason", || server.logged().contains(&missing));
+        assert!(http(server.address(), "/livez").starts_with("HTTP/1.1 200"));
+        for path in ["/health", "/readyz"] {
+            let page = http(server.address(), path);
+            assert!(page.starts_with("HTTP/1.1 503"), "{page}");
+            assert!(page.contains("needs all initial members"), "{page}");
+        }
+        assert_eq!(server.stop().code(), Some(0));
+        server.restart();
+    }
+    three[2].drop_flag("--log-level");
+    three[2].restart();
+    until("all members", || three.iter().all(Server::is_ready));
 }

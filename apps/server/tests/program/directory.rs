@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::bound::output;
 use crate::common::{TIMEOUT, free_url};
 use crate::ctl::{self, soon};
-use crate::fixtures::{FailedStart, PROGRAM, SeededServer};
+use crate::fixtures::{FailedStart, PROGRAM, SeededServer, run};
 
 /// A failed start must not leave a data directory behind, because that directory would record
 /// members that never existed.
@@ -98,6 +98,21 @@ fn etcd_data_directory_is_left_untouched() {
     assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
 }
 
+#[test]
+fn directory_with_the_former_layout_is_left_untouched() {
+    let kept = SeededServer::killed();
+    for name in ["raft", "store.redb"] {
+        let former = kept.0.folder.0.join(format!("with-{name}"));
+        fs::create_dir_all(former.join(name)).expect("directory should be created");
+        let dir = former.display().to_string();
+        let recover = ["recover", "--data-dir", &dir].map(String::from);
+        for rejected in [kept.refused_with(&[("--data-dir", &dir)]), run(&recover)] {
+            rejected.with(1, &["layout of an earlier version", "snapshot restore"]);
+        }
+        assert_eq!(fs::read_dir(&former).expect("path should exist").count(), 1);
+    }
+}
+
 /// The error contains the same hint, regardless of which file or subdirectory is inaccessible.
 #[test]
 fn permission_error_includes_path_and_hint() {
@@ -105,9 +120,9 @@ fn permission_error_includes_path_and_hint() {
     let (data, closed) = (kept.data(), kept.0.folder.0.join("closed"));
     fs::create_dir(&closed).expect("directory should be created");
     let parts = [
-        (data.join("store.redb"), 0o400, &data),
-        (data.join("raft/lock"), 0o400, &data),
-        (data.join("raft"), 0o500, &data),
+        (data.join("state/store.redb"), 0o400, &data),
+        (data.join("lock"), 0o400, &data),
+        (data.clone(), 0o500, &data),
         (data.clone(), 0o000, &data),
         (closed.clone(), 0o500, &closed.join("new")),
     ];

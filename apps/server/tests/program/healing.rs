@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use littleraft::raw::DurableStateMachine;
-use littleraft::testing::remote_peers;
 use littleraft_api::etcdserverpb::PutRequest;
-use littleraft_node::{Corruption, Repairer};
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Store, encode};
 
@@ -18,6 +16,7 @@ use crate::ctl::{ctl, members, soon, until};
 use crate::fixtures::Disk;
 
 const VALUE: &str = "a value that is found in the files";
+const WAITING: &str = "cannot enter a cluster yet";
 const REPAIRED: &str = "repair finished after";
 
 /// Starts three servers, writes a key, and waits until each server has written its member file.
@@ -70,7 +69,7 @@ fn corrupt_store_is_repaired() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
-    assert!(rot(&data(&three[2]).join("store.redb")));
+    assert!(rot(&data(&three[2]).join("state/store.redb")));
     three[2].restart();
     await_repaired(&three[2]);
     let metrics = http(three[2].address(), "/metrics");
@@ -105,14 +104,14 @@ fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
     three[0].kill();
     soon(&three[2].client_url, &["put", "newest", "x"]);
     three[2].stop();
-    fs::remove_file(data(&three[2]).join("store.redb")).expect("path should exist");
+    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("path should exist");
     three[2].restart();
     until("the remedy to be logged", || {
         three[2]
             .logged()
             .contains("run `recover` on a healthy member")
     });
-    assert!(data(&three[2]).join("raft/manifest").exists());
+    assert!(data(&three[2]).join("manifest").exists());
 
     three[0].restart();
     await_repaired(&three[2]);
@@ -129,7 +128,8 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     let mut three = three(&[]);
     soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
-    let mut store = Store::open(&data(&three[2]).join("store.redb")).expect("store should open");
+    let mut store =
+        Store::open(&data(&three[2]).join("state/store.redb")).expect("store should open");
     let (position, library) = store.last_persisted();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
@@ -155,7 +155,7 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
             Some(3)
         );
         assert!(three[2].logged().contains(message), "{}", three[2].logged());
-        assert!(data(&three[2]).join("store.redb").exists());
+        assert!(data(&three[2]).join("state/store.redb").exists());
         three[2].restart();
     }
     wipe(&mut three[2]);
@@ -206,46 +206,30 @@ fn check_unmounted_volume(server: &mut Server) {
     until("the server to refuse to start", || {
         server.logged().contains("is not mounted now; mount it")
     });
-    assert!(!data(server).join("raft/identity").exists());
+    assert!(!data(server).join("identity").exists());
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn old_data_is_deleted_early_only_on_a_small_disk_after_the_demotion() {
+fn old_data_is_deleted_early_on_a_small_disk_once_admitted() {
     let mut three = three(&[]);
+    soon(&three[2].client_url, &["get", "key"]);
     three[2].stop();
-    let Some(disk) = mount(&three[2], "size=1g") else {
+    let Some(_disk) = mount(&three[2], "size=1g") else {
         return;
     };
-    let data = data(&three[2]);
-    let mut healing = Repairer::new(&data);
-    (healing.log_dir, healing.state) = (data.join("raft"), vec![data.join("large")]);
-    healing.options.repairs_per_day = 1000;
-    let create = |bytes| {
-        let large = fs::File::create(data.join("large")).expect("file should be created");
-        large
-            .set_len(bytes)
-            .expect("sparse file should be extended");
-    };
-    let is_repaired = || {
-        let old = healing.inspect().expect("directory should be readable");
-        let now = std::time::UNIX_EPOCH
-            .elapsed()
-            .expect("clock should be set");
-        let corruption = Corruption::State("a test".into());
-        healing
-            .repair(&old, &corruption, &remote_peers(), now)
-            .is_ok()
-    };
-    for (bytes, is_kept) in [(1 << 20, true), (2 << 30, false)] {
-        create(bytes);
-        until("the repair to succeed", is_repaired);
-        assert_eq!(data.join("raft/corrupt").exists(), is_kept);
-    }
+    let large = data(&three[2]).join("state/large");
+    let extended = fs::File::create(&large).and_then(|file| file.set_len(2 << 30));
+    extended.expect("sparse file should be created");
+    assert!(rot(&data(&three[2]).join("state/store.redb")));
     three[1].kill();
-    create(2 << 30);
-    assert!(!is_repaired() && data.join("large").exists());
-    drop(disk);
+    three[2].restart();
+    until("the repair to wait", || three[2].logged().contains(WAITING));
+    assert!(large.exists());
+    three[1].restart();
+    await_repaired(&three[2]);
+    assert!(three[2].logged().contains("has no room for two copies"));
+    three[2].kill();
 }
 
 #[test]
@@ -267,28 +251,22 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
         wipe(server);
         server.restart();
     }
-    // Without their member files, the two servers would bootstrap a new cluster after ten seconds.
-    let both = format!("{},{}", three[0].client_url, three[1].client_url);
-    let started_at = std::time::Instant::now();
-    while started_at.elapsed().as_secs() < 13 {
-        let put = ctl(&[
-            "--endpoints",
-            &both,
-            "--command-timeout=2s",
-            "put",
-            "new",
-            "x",
-        ]);
-        assert!(!put.status.success(), "two wiped members accepted a write");
+    for server in &three[..2] {
+        until("the member to wait", || {
+            server
+                .logged()
+                .contains("to bootstrap a new, empty cluster")
+        });
     }
+    let both = format!("{},{}", three[0].client_url, three[1].client_url);
+    let put = ["--command-timeout=2s", "put", "new", "x"];
+    let put = ctl(&[&["--endpoints", &both][..], &put].concat());
+    assert!(!put.status.success(), "two wiped members accepted a write");
 
     fs::remove_dir_all(data(&three[2])).expect("path should exist");
     three[2].restart();
     soon(&both, &["put", "new", "x"]);
     assert_eq!(soon(&both, &["get", "key"]), "");
-    until("a warning", || {
-        three[0].logged().contains("now belongs to a new cluster")
-    });
 }
 
 /// Only the replaced member has the newest entry. To be elected, it needs the vote of another
@@ -304,8 +282,6 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
             data(server).with_extension("member").exists()
         });
     }
-    // After a linearizable read, the server has applied all earlier entries, including those that
-    // record each member's data directory.
     soon(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 
@@ -322,9 +298,7 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
     soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
     five[1].set_flag("--initial-cluster-state", "existing");
     five[1].restart();
-    until("the member to become a voter", || {
-        five[1].logged().contains(REPAIRED)
-    });
+    until("the member to become a voter", || five[1].is_ready());
 
     five[3].stop();
     soon(&five[1].client_url, &["put", "newest", "x"]);
@@ -342,7 +316,7 @@ fn member_with_a_truncated_log_does_not_vote() {
     soon(&three[2].client_url, &["put", "newest", "acknowledged"]);
     three[1].kill();
     three[2].kill();
-    let segment = data(&three[2]).join("raft/0000000000000001.log");
+    let segment = data(&three[2]).join("0000000000000001.log");
     let bytes = fs::read(&segment).expect("reads");
     let at = bytes
         .windows(12)
@@ -380,9 +354,9 @@ fn running_member_heals_after_its_directory_is_removed() {
 #[test]
 fn running_member_heals_after_its_store_is_deleted() {
     let three = three(&[]);
-    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
     await_repaired(&three[2]);
-    assert!(data(&three[2]).join("store.redb").exists());
+    assert!(data(&three[2]).join("state/store.redb").exists());
 }
 
 #[test]
@@ -403,7 +377,7 @@ fn running_witness_heals_after_its_directory_is_removed() {
 #[test]
 fn unrepairable_corruption_exits_with_code_3() {
     let mut three = three(&["--repairs-per-day=0"]);
-    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
+    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
     until("the server to exit", || three[2].exit_status().is_some());
     assert_eq!(
         three[2].exit_status().and_then(|status| status.code()),
@@ -424,10 +398,8 @@ fn signal_interrupts_a_repair() {
     soon(&three[2].client_url, &["get", "key"]);
     three[0].kill();
     three[1].kill();
-    fs::remove_file(data(&three[2]).join("store.redb")).expect("deletes");
-    until("the repair", || {
-        three[2].logged().contains("waiting for peers")
-    });
+    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
+    until("the repair", || three[2].logged().contains(WAITING));
     assert!(http(three[2].address(), "/livez").contains("ok"));
     assert_eq!(three[2].stop().code(), Some(3));
     assert!(!three[2].logged().contains("cannot repair this member"));

@@ -13,7 +13,7 @@ use crate::common::{Server, TestDir, http};
 use crate::ctl::{soon, text, until};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
-const WAITING: &str = "waiting for peers: member";
+const WAITING: &str = "waiting for peers: no member has replied";
 
 fn data(server: &Server) -> PathBuf {
     server.flag("--data-dir").into()
@@ -51,7 +51,7 @@ fn stopped_with_compacted_logs() -> Vec<Server> {
 #[test]
 fn member_without_a_store_waits_for_its_peers() {
     let mut three = stopped_with_compacted_logs();
-    fs::remove_file(data(&three[1]).join("store.redb")).expect("store should exist");
+    fs::remove_file(data(&three[1]).join("state/store.redb")).expect("store should exist");
     let dir = TestDir::new();
     let socket = dir.0.join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("socket should be bound");
@@ -89,8 +89,7 @@ fn member_without_a_store_waits_for_its_peers() {
     });
 
     for index in [0, 2] {
-        // The repair needs a leader that stays in office for ten election timeouts, which the short
-        // timeout prevents on a busy host.
+        // The repair needs a stable leader, which the short timeout prevents on a busy host.
         three[index].set_flag("--election-timeout", "400");
         three[index].restart();
     }
@@ -102,7 +101,7 @@ fn member_without_a_store_waits_for_its_peers() {
     );
     let log = fs::read_to_string(dir.0.join("log")).expect("log should be readable");
     assert!(
-        log.contains(WAITING) && log.contains("attempts a repair"),
+        log.contains("no member has replied") && log.contains("attempts a repair"),
         "{log}"
     );
 }
@@ -111,11 +110,14 @@ fn member_without_a_store_waits_for_its_peers() {
 fn witness_with_a_corrupt_log_waits_and_stops_on_a_signal() {
     let mut three = Server::two_and_a_witness();
     await_member_files(&three);
+    until("the witness", || three[2].is_ready());
     three.iter_mut().for_each(Server::kill);
     let witness = &mut three[2];
-    fs::remove_file(data(witness).join("raft/manifest")).expect("manifest should exist");
+    fs::remove_file(data(witness).join("manifest")).expect("manifest should exist");
     witness.restart();
-    until("the repair to wait", || witness.logged().contains(WAITING));
+    until("the repair to wait", || {
+        witness.logged().matches("running as a witness").count() == 2
+    });
     for path in ["/health", "/readyz"] {
         let response = http(witness.address(), path);
         assert!(

@@ -76,5 +76,4 @@ mod watch;
 mod watch_command;
 #[path = "../watches/mod.rs"]
 mod watches;
-mod wiped;
 mod witness;

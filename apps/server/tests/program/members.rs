@@ -1,11 +1,8 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::bound::block_on;
-use crate::common::skipped::skipped;
 use crate::common::{Server, disable_elections, free_port, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text, until};
 
@@ -442,53 +439,6 @@ fn removal_that_would_lose_quorum_is_rejected() {
     assert_eq!(members(&three[0].client_url).len(), 1);
 }
 
-/// The configuration that includes a new member reaches that member only in a snapshot. This test
-/// delays the snapshot.
-#[cfg(target_os = "linux")]
-#[test]
-fn member_awaiting_snapshot_does_not_log_add_hint() {
-    if Command::new("strace").arg("-V").output().is_err() {
-        return skipped("strace is not installed");
-    }
-    let server = Server::ours_with(&["--snapshot-count=1"]);
-    let value = "x".repeat(100 << 10);
-    for number in 0..30 {
-        soon(
-            &server.client_url,
-            &["put", &format!("key{number}"), &value],
-        );
-    }
-    let peer = free_url();
-    soon(
-        &server.client_url,
-        &["member", "add", "two", "--peer-urls", &peer],
-    );
-    let cluster = format!("{},two={peer}", server.flag("--initial-cluster"));
-    let args = [
-        &["-f", "-qq", "-o", "/dev/null", "-e", "trace=recvfrom"][..],
-        &["-e", "inject=recvfrom:delay_enter=200000"],
-        &[env!("CARGO_BIN_EXE_little-raft"), "serve", "--name=two"],
-        &["--exit-with-stdin", "--initial-cluster-state=existing"],
-    ];
-    let mut joiner = Server::start_member("strace".as_ref(), &args.concat(), &peer, &cluster);
-    let logged = || joiner.logged();
-    until("the log message", || {
-        logged().contains("waiting for a snapshot from the leader")
-    });
-    // Warnings are acceptable until the leader first contacts the new member. The first warning
-    // would be logged two seconds after startup, so wait that long before checking the log.
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    let all = logged();
-    let (_, since) = all
-        .split_once("waiting for a snapshot")
-        .expect("log should contain the message");
-    assert!(
-        !since.contains("waiting for the leader to contact this member"),
-        "{all}"
-    );
-    joiner.wait();
-}
-
 #[test]
 fn joining_member_logs_what_it_waits_for() {
     let server = Server::ours();
@@ -499,8 +449,10 @@ fn joining_member_logs_what_it_waits_for() {
     until("the log message", || {
         joiner
             .logged()
-            .contains("waiting for the leader to contact this member; if it is new, run")
+            .contains("does not list this member; if it is new, run `little-raft member add two")
     });
+    assert!(!joiner.is_ready());
+    assert_eq!(members(&server.client_url).len(), 1);
     soon(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
@@ -513,16 +465,15 @@ fn joining_member_logs_what_it_waits_for() {
     // The only other member in this server's `--initial-cluster` does not exist.
     let nobody = format!("nobody=http://127.0.0.1:{}", free_port());
     let mut lost = Server::joining("lost", &free_url(), &nobody, &[]);
-    assert_eq!(ended(&mut lost), Some(1));
-    let logged = lost.logged();
-    assert!(
-        logged.contains("no member responded to the join request"),
-        "{logged}"
-    );
+    until("the log message", || {
+        lost.logged()
+            .contains("no member has replied at 127.0.0.1:")
+    });
+    assert_eq!(lost.stop().code(), Some(0));
 }
 
 /// A server can join without `member add` or a list of members, and can restart with a different
-/// address without `member update`.
+/// address before `member update`.
 #[test]
 fn member_joins_through_one_peer_and_changes_address() {
     let server = Server::ours();
@@ -539,8 +490,63 @@ fn member_joins_through_one_peer_and_changes_address() {
     joiner.set_flag("--listen-peer-urls", &there);
     joiner.set_flag("--advertise-peer-url", &there);
     joiner.restart();
-    until("the new address to be recorded", || {
-        is_voter(&server.client_url, &there)
+    soon(&joiner.client_url, &["put", "key", "y"]);
+    until("the warning", || {
+        joiner.logged().contains("change the member's address")
     });
-    soon(&server.client_url, &["put", "key", "y"]);
+    let id = &row(&server.client_url, &peer).expect("old address should be listed")[0];
+    soon(
+        &server.client_url,
+        &["member", "update", id, "--peer-urls", &there],
+    );
+    assert!(is_voter(&joiner.client_url, &there));
+}
+
+/// Moves a member with `member update`, and passes the cluster's first member and the old peer URL
+/// to `start`.
+fn reuse_old_address(start: impl Fn(&Server, &str) -> Server) {
+    let mut three = Server::three();
+    let all = endpoints(&[&three[0], &three[1]]);
+    soon(&all, &["put", "key", "x"]);
+    let (old, new) = (three[2].flag("--listen-peer-urls"), free_url());
+    let id = &row(&all, &old).expect("member should be listed")[0];
+    soon(&all, &["member", "update", id, "--peer-urls", &new]);
+    three[2].stop();
+    three[2].set_flag("--listen-peer-urls", &new);
+    three[2].set_flag("--initial-advertise-peer-urls", &new);
+    three[2].restart();
+    until("the moved member", || three[2].is_ready());
+
+    let four = start(&three[0], &old);
+    until("the new member to become a voter", || is_voter(&all, &old));
+    assert_eq!(soon(&four.client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(&row(&all, &new).expect("member should be listed")[0], id);
+    assert_eq!(members(&all).len(), 4);
+}
+
+#[test]
+fn old_address_of_a_moved_member_can_be_added() {
+    reuse_old_address(|first, old| {
+        let add = ["member", "add", "four", "--peer-urls", old];
+        soon(&first.client_url, &add);
+        let members = format!("m0={}", first.flag("--listen-peer-urls"));
+        Server::joining("four", old, &members, &[])
+    });
+}
+
+#[test]
+fn old_address_of_a_moved_member_can_join() {
+    reuse_old_address(|first, old| {
+        Server::joining_at("four", old, &first.flag("--listen-peer-urls"))
+    });
+}
+
+#[test]
+fn added_member_may_have_another_token() {
+    let server = Server::ours_with(&["--initial-cluster-token", "own"]);
+    let (peer, cluster) = (free_url(), server.flag("--initial-cluster"));
+    let add = ["member", "add", "two", "--peer-urls", &peer];
+    soon(&server.client_url, &add);
+    let joiner = Server::joining("two", &peer, &cluster, &["--initial-cluster-token=other"]);
+    until("the new member to become a voter", || joiner.is_ready());
 }

@@ -26,7 +26,7 @@ fn open_files(dir: &Path) -> Vec<PathBuf> {
 fn data_files_are_private_to_their_owner() {
     let folder = TestDir::new();
     let path = |name: &str| folder.0.join(name).display().to_string();
-    for dir in ["data/raft", "restored"] {
+    for dir in ["data/state", "restored"] {
         fs::create_dir_all(path(dir)).expect("path should be writable");
     }
     let mut server = Server::ours_with(&["--auto-tls", "--snapshot-count=1"]);

@@ -54,7 +54,7 @@ fn p59_cluster_recovers_from_its_last_member() {
     for word in [&[][..], CONFIRM] {
         let (code, out, error) = recover(&dir, word);
         let logged = format!(
-            "little-raft: data directory {dir}/raft is in use by another running process; stop that process first\n"
+            "little-raft: data directory {dir} is in use by another running process; stop that process first\n"
         );
         assert_eq!((code, out, error), (Some(1), String::new(), logged));
     }
@@ -205,11 +205,9 @@ fn unrecoverable_directory_is_reported() {
     let folder = TestDir::new();
     let nowhere = folder.0.join("nowhere");
     let (code, out, error) = recover(&nowhere.display().to_string(), CONFIRM);
-    let logged = format!(
-        "little-raft: {}/raft contains no replica data; specify the data directory of a replica that has run before\n",
-        nowhere.display()
-    );
-    assert_eq!((code, out, error), (Some(1), String::new(), logged));
+    let logged = format!("{} contains no replica data; ", nowhere.display());
+    assert!(error.contains(&logged), "{error}");
+    assert_eq!((code, out), (Some(1), String::new()));
     assert!(!nowhere.exists());
     let ended = ctl(&["recover"]);
     assert_eq!(ended.status.code(), Some(2));
@@ -239,21 +237,16 @@ fn unrecoverable_directory_is_reported() {
     let dir = three[0].flag("--data-dir");
     let files: [(&str, &[usize], i32, &str); 4] = [
         (
-            "raft/identity",
+            "identity",
             &[8],
             1,
-            "identity has format version 99, but this binary reads version 7",
+            "identity has format version 99, but this binary reads version 8",
         ),
-        ("raft/identity", &[20], 3, "identity is corrupt at byte 0"),
+        ("identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.
+        ("manifest", &[0, 4096], 3, "manifest is corrupt at byte 0"),
         (
-            "raft/manifest",
-            &[0, 4096],
-            3,
-            "manifest is corrupt at byte 0",
-        ),
-        (
-            "raft/0000000000000001.log",
+            "0000000000000001.log",
             &[70],
             3,
             "0000000000000001.log is corrupt at byte 64",
@@ -278,7 +271,7 @@ fn unrecoverable_directory_is_reported() {
         fs::write(&path, sound).expect("write should succeed");
     }
     // The store is checked before anything is changed.
-    let store = Path::new(&dir).join("store.redb");
+    let store = Path::new(&dir).join("state/store.redb");
     let sound = fs::read(&store).expect("path should exist");
     fs::write(&store, "no database at all").expect("write should succeed");
     let (code, _, error) = recover(&dir, CONFIRM);

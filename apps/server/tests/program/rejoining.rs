@@ -2,22 +2,21 @@
 //! only starts the member again with the same command.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, TestDir, disable_elections, free_url};
+use crate::common::{Server, TIMEOUT, TestDir, disable_elections, free_url, http};
 use crate::ctl::{ctl, members, soon, text, until};
 
-/// Re-admission needs a leader that stays in office for ten election timeouts, which a shorter
-/// timeout prevents on a busy host.
+/// Rejoining needs a stable leader, which a shorter timeout prevents on a busy host.
 const TIMING: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout", "400"];
-const WAIT_FOR_ALL: &str = "--wait-for-all-initial-members";
-/// The flags that our packages use.
-const PACKAGED: [&str; 4] = [TIMING[0], TIMING[1], TIMING[2], WAIT_FOR_ALL];
+/// The start of the message that a member logs while it cannot enter a cluster.
+const WAITING: &str = "cannot enter a cluster yet";
 /// The exit code that systemd does not restart.
 const NEEDS_OPERATOR: Option<i32> = Some(3);
 
@@ -44,6 +43,22 @@ fn detach_volume(server: &mut Server) -> TestDir {
     volume
 }
 
+/// Removes everything from the data directory of a stopped server, except its store.
+fn remove_log(server: &Server) {
+    let (state, aside) = (data(server).join("state"), server.folder.0.join("state"));
+    fs::rename(&state, &aside).expect("directory should exist");
+    fs::remove_dir_all(data(server)).expect("directory should exist");
+    fs::create_dir(data(server)).expect("directory should be created");
+    fs::rename(&aside, &state).expect("directory should exist");
+}
+
+/// Restarts the server, and waits until it logs `message`.
+fn restart_until_logged(server: &mut Server, message: &str) {
+    let before = server.logged().len();
+    server.restart();
+    until(message, || server.logged()[before..].contains(message));
+}
+
 /// Replaces the volume of the server with `volume`, and restarts the server.
 fn attach_volume(server: &mut Server, volume: &TestDir) {
     detach_volume(server);
@@ -68,7 +83,7 @@ fn await_voters(server: &Server, count: usize) {
     until("all members to be voters", || {
         soon(&server.client_url, &["get", "key"]);
         let rows = members(&server.client_url);
-        rows.len() == count && rows.iter().all(|row| row.ends_with("false"))
+        server.is_ready() && rows.len() == count && rows.iter().all(|row| row.ends_with("false"))
     });
 }
 
@@ -93,7 +108,7 @@ fn exit_code(server: &mut Server) -> Option<i32> {
     server.exit_status().and_then(|status| status.code())
 }
 
-/// Writes a key, and waits until the cluster has recorded the directory of every member.
+/// Writes a key, and waits until every member is a voter and has its member file.
 fn seeded(servers: Vec<Server>) -> Vec<Server> {
     put(&servers[0], "key");
     for server in &servers {
@@ -106,25 +121,17 @@ fn seeded(servers: Vec<Server>) -> Vec<Server> {
 }
 
 fn three() -> Vec<Server> {
-    seeded(Server::three_with(&PACKAGED))
+    seeded(Server::three_with(&TIMING))
 }
 
 /// Starts a server that joins the cluster of `member`.
 fn join(name: &str, member: &Server) -> Server {
-    let mut server = Server::joining_with(name, &free_url(), &peer_url(member), &TIMING);
-    // A rejected join request is normally retried by the service manager.
-    until("the member to join", || {
-        if server.exit_status().is_some() {
-            server.restart();
-        }
-        server.logged().contains("serving clients")
-    });
-    server
+    Server::joining_with(name, &free_url(), &peer_url(member), &TIMING)
 }
 
 /// Grows a cluster from one member to three, as kubeadm does.
-fn grown(flags_of_first: &[&str]) -> Vec<Server> {
-    let mut servers = vec![Server::ours_with(flags_of_first)];
+fn grown() -> Vec<Server> {
+    let mut servers = vec![Server::ours_with(&TIMING)];
     put(&servers[0], "key");
     for name in ["second", "third"] {
         let server = join(name, &servers[0]);
@@ -134,8 +141,7 @@ fn grown(flags_of_first: &[&str]) -> Vec<Server> {
     seeded(servers)
 }
 
-/// Returns a cluster that was restored from a backup, so that its ID does not follow from its
-/// flags.
+/// Returns a cluster that was restored from a backup.
 fn restored() -> Vec<Server> {
     let mut three = three();
     let dir = TestDir::new();
@@ -190,10 +196,7 @@ fn boot_empty_member_first(three: &mut [Server]) {
     three[0].kill();
     three[1].kill();
     detach_volume(&mut three[2]);
-    let starts = |server: &Server| server.logged().matches("serving clients").count();
-    let before = starts(&three[2]);
-    three[2].restart();
-    until("the member to start", || starts(&three[2]) > before);
+    restart_until_logged(&mut three[2], WAITING);
     three[0].restart();
     three[1].restart();
 }
@@ -204,37 +207,36 @@ fn store_of_another_cluster_is_rejected() {
     put(&moved, "foreign");
     put(&other, "key");
     moved.stop();
-    fs::remove_dir_all(data(&moved).join("raft")).expect("directory should exist");
+    remove_log(&moved);
     moved.set_flag("--join", &peer_url(&other));
-    moved.restart();
-    assert_eq!(exit_code(&mut moved), NEEDS_OPERATOR);
-    assert!(data(&moved).join("store.redb").exists());
+    restart_until_logged(&mut moved, "it belongs to another cluster");
+    assert!(!moved.is_ready());
+    assert!(data(&moved).join("state/store.redb").exists());
     put(&other, "still available");
     assert_eq!(soon(&other.client_url, &["get", "foreign"]), "");
 }
 
 #[test]
 fn first_member_of_grown_cluster_rejoins() {
-    let mut three = grown(&PACKAGED);
-    detach_volume(&mut three[0]);
+    let mut three = grown();
+    three[0].kill();
+    fs::remove_dir_all(data(&three[0])).expect("directory should exist");
     put(&three[1], "without the first");
     three[0].restart();
-    until("the first member to rejoin", || {
-        // On a busy host, the leader may contact the member only after it has stopped listening.
-        if let Some(status) = three[0].exit_status() {
-            assert_eq!(status.code(), NEEDS_OPERATOR);
-            detach_volume(&mut three[0]);
-            three[0].restart();
-        }
-        let output = ctl(&["--endpoints", &three[0].client_url, "get", "key"]);
-        text(&output.stdout) == "key\nx\n"
-    });
+    assert_has(&three[0], "key");
+    await_voters(&three[0], 3);
+
+    // Without its member file, it needs the address of another member.
+    detach_volume(&mut three[0]);
+    let second = peer_url(&three[1]);
+    three[0].set_flag("--join", &second);
+    three[0].restart();
     assert_rejoins(&mut three, 0);
 }
 
 #[test]
 fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
-    let mut three = grown(&TIMING);
+    let mut three = grown();
     detach_volume(&mut three[0]);
     three[1].kill();
     three[2].kill();
@@ -247,7 +249,7 @@ fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
     three[1..].iter_mut().for_each(Server::kill);
     three[0].restart();
     assert_eq!(exit_code(&mut three[0]), NEEDS_OPERATOR);
-    let marker = format!("{}/raft/duplicate", three[0].flag("--data-dir"));
+    let marker = format!("{}/duplicate", three[0].flag("--data-dir"));
     fs::remove_file(marker).expect("marker should exist");
     three[0].restart();
     assert_has(&three[0], "second cluster");
@@ -291,17 +293,14 @@ fn member_with_another_token_takes_no_id() {
     let id = id_at(&three[0], &peer_url(&three[2])).expect("member should be listed");
     detach_volume(&mut three[2]);
     put(&three[0], "without the last");
-    let before = three[2].logged().len();
     three[2].set_flag("--initial-cluster-token", "another");
+    restart_until_logged(&mut three[2], "has a different --initial-cluster-token");
+    assert!(!three[2].is_ready());
+    three[2].set_flag("--initial-cluster-state", "existing");
     three[2].restart();
-    until("the member to report the token", || {
-        three[2].logged()[before..].contains("has a different --initial-cluster-token")
-    });
-    until("the member to start", || {
-        three[2].logged()[before..].contains("serving clients")
-    });
-    let logged = &three[2].logged()[before..];
-    assert!(!logged.contains(&format!("id={id}")), "{logged}");
+    assert_eq!(exit_code(&mut three[2]), Some(1));
+    let logged = three[2].logged();
+    assert!(!logged.contains(&format!("as member {id}")), "{logged}");
 }
 
 /// Only the re-added member has the newest entry, and it needs the vote of a member that was
@@ -329,73 +328,63 @@ fn member_added_again_with_its_original_flags_can_be_elected() {
 }
 
 #[test]
-fn returning_volumes_are_readmitted() {
+fn replaced_volume_stops_until_it_is_wiped() {
     let mut three = three();
-    let volumes = [1, 2].map(|index| {
-        let volume = detach_volume(&mut three[index]);
-        three[index].restart();
-        await_voters(&three[index], 3);
-        (index, volume)
-    });
-    put(&three[0], "newest");
-    for (index, volume) in &volumes {
-        attach_volume(&mut three[*index], volume);
-        assert_has(&three[*index], "newest");
-        await_voters(&three[*index], 3);
-    }
+    let volume = detach_volume(&mut three[2]);
+    three[2].restart();
+    await_voters(&three[2], 3);
+    attach_volume(&mut three[2], &volume);
+    assert_eq!(exit_code(&mut three[2]), NEEDS_OPERATOR);
+    assert!(three[2].logged().contains("has replaced this one"));
+    detach_volume(&mut three[2]);
+    three[2].restart();
     assert_rejoins(&mut three, 2);
 }
 
-/// The member that lost its log must not form a majority with the member that has never started,
-/// because only the remaining member is certain to have all acknowledged writes.
 #[test]
-fn member_that_lost_its_log_does_not_campaign() {
-    // The invalid flag keeps the third member from starting.
-    let late = [&TIMING[..], &["--log-level", "invalid"]].concat();
-    let mut three = Server::group(&[&TIMING, &TIMING, &late]);
-    put(&three[1], "key");
-    until("the member file", || member_file(&three[1]).exists());
+fn wiped_member_rejoins_without_self_healing() {
+    let mut three = Server::three_with(&["--self-healing=false"]);
+    put(&three[0], "key");
+    await_voters(&three[2], 3);
+    detach_volume(&mut three[2]);
+    three[2].restart();
+    assert_rejoins(&mut three, 2);
+}
+
+/// The member that lost its log must not form a majority with a lagging member, because only the
+/// remaining member has all acknowledged writes.
+#[test]
+fn member_that_lost_its_log_does_not_vote() {
+    let mut three = three();
+    three[2].kill();
+    put(&three[1], "newest");
     three[1].stop();
     three[0].kill();
-    fs::remove_dir_all(data(&three[1]).join("raft")).expect("directory should exist");
-    let before = three[1].logged().len();
-    three[1].restart();
-    assert_eq!(exit_code(&mut three[2]), Some(2));
-    three[2].drop_flag("--log-level");
-    three[2].restart();
-    // An initial member waits ten seconds for the others before it takes part in an election.
-    assert_never_has_leader(&three[1], before, Duration::from_secs(15));
+    remove_log(&three[1]);
+    restart_until_logged(&mut three[1], WAITING);
+    restart_until_logged(&mut three[2], "there is no leader");
+    assert!(!three[1].is_ready() && !three[2].is_ready());
     three[0].restart();
+    assert_has(&three[1], "newest");
     assert_rejoins(&mut three, 1);
 }
 
-/// Waits for the warning that a server logs after many election timeouts without a leader, and
-/// checks that the server accepts no write in the meantime.
-fn assert_never_has_leader(server: &Server, log_offset: usize, at_least: Duration) {
-    let began = Instant::now();
-    let write = ["--command-timeout=1s", "put", "unsafe", "x"];
-    until("the server to report that it has no leader", || {
-        let output = ctl(&[&["--endpoints", &server.client_url][..], &write].concat());
-        assert!(!output.status.success(), "the server accepted a write");
-        let logged = &server.logged()[log_offset..];
-        assert!(!logged.contains("became leader"), "{logged}");
-        logged.contains("there is no leader") && began.elapsed() >= at_least
-    });
-}
-
 #[test]
-fn single_member_that_lost_its_log_serves_only_after_recovery() {
+fn single_member_that_lost_its_log_is_restored_from_its_store() {
     let mut single = Server::ours_with(&TIMING);
     put(&single, "key");
     single.stop();
-    fs::remove_dir_all(data(&single).join("raft")).expect("directory should exist");
-    let before = single.logged().len();
-    single.restart();
-    assert_never_has_leader(&single, before, Duration::ZERO);
-    single.stop();
+    remove_log(&single);
+    restart_until_logged(&mut single, "has a store but no log");
+    assert_eq!(exit_code(&mut single), NEEDS_OPERATOR);
 
-    let dir = single.flag("--data-dir");
-    let output = ctl(&["recover", "--data-dir", &dir, "--accept-data-loss"]);
+    let volume = detach_volume(&mut single);
+    let store = volume.0.join("data/state/store.redb");
+    let (store, dir) = (store.display().to_string(), single.flag("--data-dir"));
+    let url = format!("--initial-advertise-peer-urls={}", peer_url(&single));
+    let restore = ["snapshot", "restore", &store, "--data-dir", &dir, &url];
+    assert!(text(&ctl(&restore).stderr).contains("add --skip-hash-check"));
+    let output = ctl(&[&restore[..], &["--skip-hash-check"]].concat());
     assert!(output.status.success(), "{}", text(&output.stderr));
     single.restart();
     assert_has(&single, "key");
@@ -405,51 +394,52 @@ fn single_member_that_lost_its_log_serves_only_after_recovery() {
 }
 
 #[test]
-fn member_under_repair_rejects_requests_without_waiting() {
+fn requests_on_a_rejoining_member_wait() {
     let mut three = three();
-    block_on(async {
-        disable_elections(three.iter().map(Server::client)).await;
-        let leader = leader(&three).await;
-        // The repair cannot finish without the other follower.
-        three[(leader + 1) % 3].kill();
-        let wiped = &mut three[(leader + 2) % 3];
-        wiped.kill();
-        fs::remove_dir_all(data(wiped)).expect("directory should exist");
-        // The request timeout is derived from this one, and exceeds the timeout of the test.
-        wiped.set_flag("--election-timeout", "600000");
-        wiped.restart();
+    let clients = three.iter().map(Server::client);
+    let leader = block_on(async {
+        disable_elections(clients).await;
+        leader(&three).await
+    });
+    // The member cannot rejoin without the other follower.
+    let (paused, wiped) = ((leader + 1) % 3, (leader + 2) % 3);
+    detach_volume(&mut three[wiped]);
+    three[paused].pause();
+    // The request timeout is derived from this one, and exceeds the timeout of the test.
+    three[wiped].set_flag("--election-timeout", "600000");
+    restart_until_logged(&mut three[wiped], WAITING);
 
+    let wiped = &three[wiped];
+    let mut gateway = TcpStream::connect(wiped.address()).expect("port should be open");
+    let (body, head) = (r#"{"key":"YQ=="}"#, "Host: x\r\nConnection: close");
+    let head = format!("{head}\r\nContent-Length: {}", body.len());
+    let request = format!("POST /v3/kv/put HTTP/1.1\r\n{head}\r\n\r\n{body}");
+    gateway.write_all(request.as_bytes()).unwrap();
+    block_on(async {
         let mut client = wiped.kv().await;
         let request = PutRequest {
-            key: "key".into(),
+            key: "b".into(),
             ..PutRequest::default()
         };
-        let status = client.put(request).await.expect_err("write should fail");
-        assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
+        let put = tokio::spawn(async move { client.put(request).await });
+        tokio::task::yield_now().await;
+        assert!(http(wiped.address(), "/readyz").starts_with("HTTP/1.1 503"));
+        three[paused].resume();
+        put.await.unwrap().expect("write should wait and succeed");
     });
+    let mut response = String::new();
+    gateway.set_read_timeout(Some(TIMEOUT)).unwrap();
+    gateway.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]
-fn unwritable_member_file_is_reported_only_without_wait_for_all() {
-    let mut three = Server::group(&[&TIMING, &PACKAGED, &TIMING]);
-    put(&three[0], "key");
-    for server in &mut three[..2] {
-        block_member_file(server);
-    }
-    for server in &mut three[..2] {
-        server.restart();
-    }
-    let is_reported = |server: &Server| server.logged().contains("data.member");
-    until("the warning", || is_reported(&three[0]));
-    put(&three[1], "later");
-    three[1].stop();
-    assert!(!is_reported(&three[1]));
-}
-
-/// Stops the server and makes its member file unwritable, even for root.
-fn block_member_file(server: &mut Server) {
-    until("the member file", || member_file(server).exists());
-    server.stop();
-    fs::remove_file(member_file(server)).expect("file should exist");
-    fs::create_dir(data(server).with_extension("member.tmp")).expect("path should be unused");
+fn unwritable_member_file_is_reported() {
+    let mut three = three();
+    three[0].stop();
+    fs::remove_file(member_file(&three[0])).expect("file should exist");
+    // This makes the file unwritable even for root.
+    fs::create_dir(data(&three[0]).with_extension("member.tmp")).expect("path should be unused");
+    restart_until_logged(&mut three[0], "data.member");
+    put(&three[0], "later");
 }

@@ -34,7 +34,7 @@ fn on_small_disk(mut server: Server) -> Option<(Server, Disk)> {
 }
 
 fn reserve_bytes(disk: &Disk) -> u64 {
-    let reserve = fs::metadata(disk.path.join("data/reserve"));
+    let reserve = fs::metadata(disk.path.join("data/state/reserve"));
     reserve.expect("reserve file should exist").len()
 }
 

@@ -228,7 +228,7 @@ fn corrupt_store_exits_with_3() {
             .expect("put should succeed")
     });
     assert_eq!(server.terminate(), Some(0));
-    let path = server.folder.0.join("data/store.redb");
+    let path = server.folder.0.join("data/state/store.redb");
     let whole = std::fs::read(&path).expect("store should be readable");
     let mut stored = whole.clone();
     let needle = [b'x'; 100];

@@ -168,8 +168,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     assert!(!counts(&second, &three[1]));
 }
 
-/// The member that signed the token is not started in the restored cluster, so it never publishes a
-/// new signing key to replace its old one.
+/// The token must be invalid even before its signer has published a new signing key.
 #[test]
 fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
@@ -179,7 +178,9 @@ fn tokens_are_invalid_in_restored_cluster() {
     let backup = folder.0.join("backup").display().to_string();
     soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
     three.iter_mut().for_each(Server::kill);
-    for server in &mut three[..2] {
+    // This limit keeps the signer from publishing anything.
+    three[2].set_flag("--max-request-bytes", "1");
+    for server in &mut three {
         fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
         let flags = [
             "--name",

@@ -140,7 +140,13 @@ fn witness_uses_little_disk_space() {
         "30 MB were written: {bytes} bytes at the witness, {} at the leader",
         used(leads)
     );
-    assert!(!three[WITNESS].folder.0.join("data/store.redb").exists());
+    assert!(
+        !three[WITNESS]
+            .folder
+            .0
+            .join("data/state/store.redb")
+            .exists()
+    );
 }
 
 #[test]
@@ -285,12 +291,10 @@ fn member_started_as_wrong_kind_reports_mismatch() {
 #[test]
 fn wiped_witness_is_ready_only_once_it_votes() {
     let mut three = Server::two_and_a_witness();
-    let is_ready =
-        |server: &Server| crate::common::http(server.address(), "/readyz").ends_with("\r\nok\n");
     put_all(&three[0], ["key1".into()], "x");
     let data_dir = three[WITNESS].flag("--data-dir").to_owned();
     let member_file = format!("{data_dir}.member");
-    until("the witness's binding", || {
+    until("the witness's member file", || {
         std::fs::metadata(&member_file).ok()
     });
     three[WITNESS].kill();
@@ -299,7 +303,7 @@ fn wiped_witness_is_ready_only_once_it_votes() {
     until("the witness's port", || status(&three[WITNESS]));
     // Poll without a backoff, because the witness is a learner only briefly.
     let started_at = Instant::now();
-    while !is_ready(&three[WITNESS]) {
+    while !three[WITNESS].is_ready() {
         assert!(
             started_at.elapsed() < TIMEOUT,
             "the witness should become ready"

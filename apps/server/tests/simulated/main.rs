@@ -262,6 +262,10 @@ impl DurableStateMachine for Simulated {
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.store.last_persisted()
     }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        self.store.is_empty()
+    }
 }
 
 /// The leader's lease expiry tasks.

@@ -1,6 +1,7 @@
 //! Tests that `/health` succeeds only if the replica can serve a request.
 
 use std::sync::{Arc, mpsc};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use apps_common::ReplicaOptions;
@@ -59,10 +60,15 @@ async fn serve(options: &ReplicaOptions) -> (Arc<Api>, Router, u16) {
 fn follower_is_ready_only_if_it_can_forward_requests() {
     let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
     let members = format!("--members=1={},2={}", free_address(), free_address());
-    let replicas = [1, 2].map(|id| {
+    let start = |id: u64| {
         let data_dir = format!("--data-dir={}/{id}", dir.path().display());
         let id = format!("--id={id}");
         runtime.block_on(serve(&parse(&["--listen=", &id, &members, &data_dir])))
+    };
+    // Each start blocks until both replicas are running.
+    let replicas = thread::scope(|scope| {
+        let second = scope.spawn(|| start(2));
+        [start(1), second.join().unwrap()]
     });
     let follower = || {
         let leader = || replicas[0].0.service.replica.status().leader;

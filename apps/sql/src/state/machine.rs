@@ -392,6 +392,12 @@ impl DurableStateMachine for Machine {
         self.flusher.last_persisted()
     }
 
+    /// Ignores the database files, which are ahead of the catalog after a crash or a staged
+    /// snapshot, and are verified against it.
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(*lock(&self.shared.catalog) == Catalog::default())
+    }
+
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         Some(Arc::new(Receiver(Arc::clone(&self.shared.databases))))
     }

@@ -3,15 +3,14 @@
 use std::io;
 use std::path::Path;
 
-use apps_common::Recoverable;
-use littleraft::raw::{DurableStateMachine, LogId};
+use apps_common::{Recoverable, Recovery};
 
 use crate::state::machine::Machine;
 
 impl Recoverable for Machine {
     /// A file that was fetched from another replica can be ahead of this replica's log. The new
     /// cluster would reuse those log indexes, and the file would skip their changes.
-    fn durable_position(dir: &Path, last_index: u64) -> io::Result<Option<LogId>> {
+    fn add_state(recovery: Recovery, dir: &Path, last_index: u64) -> io::Result<Recovery> {
         let machine = Self::open(dir)?;
         for database in machine.shared.databases.all() {
             let name = &database.name;
@@ -29,7 +28,7 @@ impl Recoverable for Machine {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(Some(machine.last_persisted().0))
+        Ok(recovery.machine(&machine))
     }
 }
 
@@ -44,8 +43,9 @@ mod tests {
         let mut replica = Replica::new();
         assert!(replica.apply(&replica.write_to(DEFAULT, "CREATE TABLE t (x)")));
         drop(replica.machine);
-        let error = Machine::durable_position(replica.dir.path(), 0).unwrap_err();
+        let (recovery, dir) = (Recovery::accept_data_loss(), replica.dir.path());
+        let error = Machine::add_state(recovery.clone(), dir, 0).unwrap_err();
         assert!(error.to_string().contains("contains entry 1"), "{error}");
-        Machine::durable_position(replica.dir.path(), 1).unwrap();
+        assert!(Machine::add_state(recovery, dir, 1).is_ok());
     }
 }

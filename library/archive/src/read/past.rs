@@ -51,7 +51,8 @@ impl<M: RawStateMachine> PastState<M> {
     }
 
     /// Creates the data directory for one member of a new cluster that starts with this state.
-    /// Afterward, start the replica as you would in any new cluster.
+    /// Afterward, start all members as you would in any new cluster. Restore each of them, because
+    /// an empty member that has [attached](Archive::attach) the archive blocks the bootstrap.
     ///
     /// Restoring the first member creates a timeline, whose id is returned. For each other member,
     /// replay [`RecoveryTarget::BeginOf`](crate::RecoveryTarget::BeginOf) with that id. `new` is

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
-use littleraft::error::ProposeError;
+use littleraft::error::JoinError;
 use littleraft::status::Event;
 
 use super::store::Fault;
@@ -35,7 +35,6 @@ impl Hosts {
             .cluster(self.hub.link(id))
             .storage(MemoryStorage::new())
             .options(|options| options.timeout = TIMEOUT)
-            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::from_millis(100))
             .observer(move |event| {
                 if let Event::Warning(text) = event {
                     drop(sender.send(text.to_string()));
@@ -45,17 +44,17 @@ impl Hosts {
         (builder.start(List::default).unwrap(), warnings)
     }
 
-    /// Starts a replica that refuses to bootstrap a cluster for `reason`.
-    fn start_blocked(&self, id: u64, reason: &str) -> Replica<List> {
-        let (replica, warnings) = self.start(id);
-        let warning = warnings.recv_timeout(TIMEOUT).expect("replica should warn");
-        assert!(
-            warning.contains(reason) && warning.ends_with(HINT),
-            "{warning}"
-        );
-        let proposed = replica.propose("empty".into()).wait();
-        assert_eq!(proposed, Err(ProposeError::NoLeader));
-        replica
+    /// Starts all members, each of which refuses to bootstrap a cluster for `reason`.
+    fn start_blocked(&self, reason: &str) -> [Replica<List>; 3] {
+        let started = [1, 2, 3].map(|id| self.start(id));
+        started.map(|(replica, warnings)| {
+            until("a warning with the reason", || {
+                let mut warnings = warnings.try_iter();
+                warnings.any(|text| text.contains(reason) && text.ends_with(HINT))
+            });
+            assert_eq!(replica.status().cluster_id, 0);
+            replica
+        })
     }
 }
 
@@ -63,7 +62,7 @@ impl Hosts {
 fn empty_members_do_not_bootstrap_while_the_archive_has_data() {
     let hosts = Hosts::new();
     Member::alone(&hosts.archive).stop();
-    for replica in [1, 2, 3].map(|id| hosts.start_blocked(id, "use a new archive URL")) {
+    for replica in hosts.start_blocked("use a new archive URL") {
         replica.stop().wait().unwrap();
     }
 }
@@ -74,32 +73,11 @@ fn bootstrap_waits_until_the_archive_is_reachable() {
         let hosts = Hosts::new();
         hosts.archive.bucket.put("2024/unrelated", &[]).unwrap();
         hosts.store.fail(fault);
-        let replicas = [1, 2].map(|id| hosts.start_blocked(id, "unreachable"));
+        let replicas = hosts.start_blocked("unreachable");
         hosts.store.fail(Fault::None);
         replicas[0].started().wait().unwrap();
         replicas[0].propose("first".into()).wait().unwrap();
     }
-}
-
-#[test]
-fn late_member_starts_after_the_others_have_archived() {
-    let hosts = Hosts::new();
-    let [first, second] = [1, 2].map(|id| hosts.start(id).0).map(|replica| {
-        replica.started().wait().unwrap();
-        Member::of(replica, &hosts.archive, QUICK)
-    });
-    first.write("early");
-    until("a segment", || !segments(&hosts.archive).is_empty());
-    let list = second.list();
-    // The remaining member needs the vote of the late one.
-    first.stop();
-    until("the loss of the leader", || {
-        second.replica.status().leader.is_none()
-    });
-    let (late, _) = hosts.start(3);
-    until("the late member to catch up", || {
-        late.read(List::clone).wait().as_ref() == Ok(&list)
-    });
 }
 
 #[test]
@@ -125,9 +103,10 @@ fn wiped_member_rejoins_peers_that_start_later() {
         }
 
         store.fail(fault);
-        let requests = store.requests();
         let wiped = start(1, "new");
-        until("a check", || store.requests() > requests);
+        until("the member to wait", || {
+            matches!(wiped.status().joining, Some(JoinError::MissingMembers(_)))
+        });
         let _peers = [2, 3].map(|id| start(id, "old"));
         until("the member to heal", || {
             let is_kept = wiped.read(|list| !list.0.is_empty()).wait();

@@ -111,9 +111,22 @@ impl Member {
     }
 
     fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {
-        let replica = builder.start(List::default).expect("replica should start");
-        replica.started().wait().expect("replica should start");
-        Self::of(replica, archive, settings)
+        let [member] = Self::start_all([builder], archive, settings);
+        member
+    }
+
+    /// Starts the initial members of a cluster, which bootstraps once all of them are running.
+    fn start_all<const N: usize>(
+        builders: [Builder<List>; N],
+        archive: &Archive,
+        settings: Settings,
+    ) -> [Self; N] {
+        let replicas = builders.map(|builder| builder.start(List::default));
+        replicas.map(|replica| {
+            let replica = replica.expect("replica should start");
+            replica.started().wait().expect("replica should start");
+            Self::of(replica, archive, settings)
+        })
     }
 
     fn of(replica: Replica<List>, archive: &Archive, settings: Settings) -> Self {

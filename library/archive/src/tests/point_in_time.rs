@@ -15,16 +15,13 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
         snapshot_interval: Duration::from_millis(100),
         ..QUICK
     };
-    let three = [1, 2, 3].map(|id| {
+    let builders = [1, 2, 3].map(|id| {
         let builder = Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .options(|options| options.timeout = TIMEOUT);
-        Member::start(
-            builder.cluster(hub.link(id)).storage(MemoryStorage::new()),
-            &archive,
-            settings,
-        )
+        builder.cluster(hub.link(id)).storage(MemoryStorage::new())
     });
+    let three = Member::start_all(builders, &archive, settings);
     let leader = || {
         three
             .iter()

@@ -42,7 +42,6 @@ pub struct FaultyStore {
     objects: Arc<InMemory>,
     fault: Mutex<Fault>,
     writes: AtomicU64,
-    requests: AtomicU64,
     /// The number of operations until a simulated crash.
     budget: Arc<Mutex<Option<u64>>>,
     /// The times of the writes that [`Fault::Full`] rejected.
@@ -75,12 +74,7 @@ impl FaultyStore {
         *self.fault.lock().expect("lock should not be poisoned")
     }
 
-    pub fn requests(&self) -> u64 {
-        self.requests.load(Ordering::Relaxed)
-    }
-
     fn check(&self) -> Result<()> {
-        self.requests.fetch_add(1, Ordering::Relaxed);
         spend(&self.budget)?;
         let path = String::new();
         Err(match self.fault() {

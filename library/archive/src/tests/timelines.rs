@@ -102,17 +102,14 @@ fn other_members_restore_from_first_members_timeline() {
     );
 
     let hub = MemoryCluster::new();
-    let two = [1, 2].map(|id| {
+    let builders = [1, 2].map(|id| {
         let builder = Replica::builder(id)
             .members(members)
             .cluster(hub.link(id))
             .options(|options| options.timeout = TIMEOUT);
-        Member::start(
-            builder.data_dir(dir.path().join(id.to_string())),
-            &archive,
-            QUICK,
-        )
+        builder.data_dir(dir.path().join(id.to_string()))
     });
+    let two = Member::start_all(builders, &archive, QUICK);
     assert_eq!(
         two.each_ref().map(Member::list),
         [(); 2].map(|()| old.list().at(good))
@@ -141,9 +138,20 @@ fn concurrently_created_timelines_get_increasing_revisions() {
 }
 
 #[test]
-fn wiped_cluster_with_same_id_gets_new_timeline() {
-    let (_, archive) = archive();
-    let old = Member::alone(&archive);
+fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
+    let ((_, source), (_, archive)) = (archive(), archive());
+    Member::alone(&source).stop();
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
+    // A restore from a read-only archive derives the cluster id from the state.
+    let [old, new] = ["old", "new"].map(|name| {
+        let (source, dir) = (source.clone().read_only(), dir.path().join(name));
+        let past = source.replay(|| Ok(List::default()), RecoveryTarget::Newest);
+        let member = Restoration::new(1, [(1, "")], "");
+        let restored = past.and_then(|past| past.restore(&dir, member, &List::default()));
+        restored.expect("restore should succeed");
+        alone().data_dir(dir)
+    });
+    let old = Member::start(old, &archive, QUICK).flushed();
     old.archive("old");
     let (list, cluster, last) = (
         old.list(),
@@ -153,10 +161,7 @@ fn wiped_cluster_with_same_id_gets_new_timeline() {
     old.stop();
     // The new cluster's log is compacted, so comparing log entries cannot reveal that it is a
     // different cluster.
-    let new = alone()
-        .storage(MemoryStorage::new())
-        .start(List::default)
-        .expect("replica should start");
+    let new = new.start(List::default).expect("replica should start");
     until("the new cluster to overtake the old one", || {
         new.propose("new".into()).wait().is_ok() && new.status().applied > last
     });

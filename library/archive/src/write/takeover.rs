@@ -1,9 +1,8 @@
 //! Finds the timeline that a new writer continues, using only the contents of the store.
 //!
-//! The cluster id is not enough to identify the timeline, because a cluster keeps its id if all of
-//! its data directories are wiped, and a copy of a cluster also has the same id. If the writer
-//! cannot be sure that a timeline belongs to its cluster, it creates a new timeline. The only cost
-//! of doing so is one additional snapshot upload.
+//! The cluster id is not enough to identify the timeline, because a copy of a cluster has the same
+//! id, and so may a second restore of the same backup. If the writer cannot be sure that a timeline
+//! belongs to its cluster, it creates a new timeline, which only costs one snapshot upload.
 
 use littleraft::error::ReadError;
 use littleraft::raw::RawStateMachine;
@@ -134,7 +133,7 @@ impl<M: RawStateMachine> Job<M> {
             .collect();
         if ids.is_empty() {
             Err(ArchiveError::Interrupted(
-                "the membership does not record the data directory of any member yet",
+                "the replica has not entered a cluster yet",
             ))
         } else {
             Ok(ids)

@@ -1,8 +1,6 @@
 //! The fields of the public types, in encoding order. Messages and private types list their fields
 //! next to their definitions.
 
-use alloc::string::String;
-
 use bytes::{Bytes, BytesMut};
 
 use crate::*;
@@ -18,14 +16,12 @@ codec_enum! {
     }
     Change as "change" {
         Add(member) = 0, Remove(id) = 1, SetRole(id, role) = 2, SetAddress(id, address) = 3,
-        SetPriority(id, priority) = 4, Bind(id, directory_id) = 5, SetTiming(timing) = 6, Readmit(id, last) = 7,
-        SetMetadata(id, metadata) = 8,
+        SetPriority(id, priority) = 4, Claim(id) = 5, SetTiming(timing) = 6, SetMetadata(id, metadata) = 7,
     }
     ChangeError as "change error" {
         InProgress = 0, MemberNotFound(id) = 1, AlreadyMember(id) = 2, AddressInUse(address, by) = 3, NoVoters = 4,
         Lagging(id, entries) = 5, Timing(timing) = 6, Unreadable = 7,
-        NoQuorum(absent) = 8, Witness(id) = 9, NoEligibleLeader = 10, StillActive(id) = 11, NewerLog(id) = 12,
-        Unconfirmed = 13,
+        NoQuorum(absent) = 8, Witness(id) = 9, NoEligibleLeader = 10, StillActive(id) = 11, Unconfirmed = 12,
     }
 }
 
@@ -33,10 +29,15 @@ codec_struct! {
     ReplicaId { 0 }
     LogId { term, index }
     Timing { heartbeat, election }
-    Identity { cluster, replica, directory_id, incarnation, initial_members }
-    HardState { term, vote, committed, replaced_in, diverged_at, lost_up_to, is_rolled_back }
-    Vote { candidate, directory_id }
-    Membership { version, members, timing, instance, token_hash }
+    Identity { cluster, replica, directory_id }
+    HardState { term, vote, committed, diverged_at, lost_up_to }
+    MemberId { replica, directory_id }
+    Replacement { directory_id, is_promoted }
+    Member {
+        id, directory_id, replacement, address, role, next_role, promote_when_caught_up, replaces, priority,
+        witness, metadata
+    }
+    Membership { version, members, timing, cluster, token_hash, settings_hash }
     SnapshotMeta { position, membership, terms }
     Proposal { kind, checksum, payload, after, members_version }
 }
@@ -65,52 +66,6 @@ impl Codec for Entry {
             time,
             checksum,
             payload: Bytes::decode(input)?,
-        })
-    }
-}
-
-const WITNESS: u8 = 1;
-const HAS_METADATA: u8 = 2;
-
-/// A byte of flags follows the fixed fields, and the metadata follows it unless it is empty.
-impl Codec for Member {
-    fn encode(&self, out: &mut BytesMut) {
-        self.id.encode(out);
-        self.directory_id.encode(out);
-        self.address.encode(out);
-        (self.role, self.next_role, self.promote_when_caught_up).encode(out);
-        (self.replaces, self.priority).encode(out);
-        let has_metadata = !self.metadata.is_empty();
-        (u8::from(self.witness) * WITNESS + u8::from(has_metadata) * HAS_METADATA).encode(out);
-        if has_metadata {
-            self.metadata.encode(out);
-        }
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let (id, directory_id, address) = Codec::decode(input)?;
-        let (role, next_role, promote_when_caught_up) = Codec::decode(input)?;
-        let (replaces, priority) = Codec::decode(input)?;
-        let flags = u8::decode(input)?;
-        let mut metadata = String::new();
-        if flags & HAS_METADATA != 0 {
-            metadata = Codec::decode(input)?;
-        }
-        if flags > WITNESS + HAS_METADATA || metadata.is_empty() == (flags >= HAS_METADATA) {
-            return Err(DecodeError::Unknown("member flags", flags.into()));
-        }
-        let witness = flags & WITNESS != 0;
-        Ok(Self {
-            id,
-            directory_id,
-            address,
-            role,
-            next_role,
-            promote_when_caught_up,
-            replaces,
-            priority,
-            witness,
-            metadata,
         })
     }
 }

@@ -2,7 +2,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::*;
-use crate::Member;
+use crate::{Member, Replacement};
 
 fn simple(voters: u64) -> Membership {
     Membership::initial((1..=voters).map(|id| Member::voter(id, "")))
@@ -40,7 +40,7 @@ fn p25_majorities_match_brute_force() {
         let membership = simple(voters);
         for values in all_values(voters as u32) {
             let values: Vec<u64> = [vec![0], values].concat();
-            let reached = membership.reached_by_quorum(|id| values[id.0 as usize]);
+            let reached = membership.reached_by_quorum(|id| values[id.replica.0 as usize]);
             assert_eq!(
                 reached,
                 brute_force(&(1..=voters).collect::<Vec<_>>(), &values),
@@ -66,7 +66,7 @@ fn p25_joint_quorum_needs_both_majorities() {
                 let values: Vec<u64> = [vec![0], values].concat();
                 let both = brute_force(incoming, &values).min(brute_force(outgoing, &values));
                 assert_eq!(
-                    membership.reached_by_quorum(|id| values[id.0 as usize]),
+                    membership.reached_by_quorum(|id| values[id.replica.0 as usize]),
                     both
                 );
             }
@@ -83,10 +83,29 @@ fn p34_quorum_ignores_learners() {
         ..Member::voter(9, "")
     });
     let reached = membership.reached_by_quorum(|id| {
-        assert_ne!(id, ReplicaId(9), "a learner was counted");
-        id.0
+        assert_ne!(id.replica, ReplicaId(9), "a learner was counted");
+        id.replica.0
     });
     assert_eq!(reached, 2);
+}
+
+#[test]
+fn p51_replacement_counts_only_among_the_new_voters() {
+    let (old, new) = (MemberId::new(3, 103), MemberId::new(3, 777));
+    for is_promoted in [false, true] {
+        let mut membership = simple(3);
+        membership.members[2].directory_id = Some(old.directory_id);
+        membership.members[2].replacement = Some(Replacement {
+            directory_id: new.directory_id,
+            is_promoted,
+        });
+        let is_quorum_with_1 = |others: &[MemberId]| {
+            membership.has_quorum_of(|id| id.replica == ReplicaId(1) || others.contains(&id))
+        };
+        assert!(!is_quorum_with_1(&[new]));
+        assert_eq!(is_quorum_with_1(&[old]), !is_promoted);
+        assert!(is_quorum_with_1(&[old, new]));
+    }
 }
 
 #[test]
@@ -107,7 +126,7 @@ fn full_replica_threshold_matches_brute_force() {
                 let values: Vec<u64> = [vec![0], values].concat();
                 let both = enough(incoming, &values).min(enough(outgoing, &values));
                 assert_eq!(
-                    membership.reached_by_enough_full_replicas(|id| values[id.0 as usize]),
+                    membership.reached_by_enough_full_replicas(|id| values[id.replica.0 as usize]),
                     both
                 );
             }

@@ -3,25 +3,17 @@
 use std::time::Duration;
 
 use littleraft_core::{
-    Config, HardState, Identity, Input, InstanceId, Leases, LogId, Member, Membership, ReplicaId,
-    SnapshotMeta, Vote,
+    Config, HardState, Identity, Input, Leases, Member, MemberId, Membership, ReplicaId,
+    SnapshotMeta,
 };
 
 use super::machine::{Disk, Machine};
-use super::parse::{Words, log, number, time};
+use super::parse::{Words, first_directory, log, number, position, time};
 use super::world::{Verbosity, World};
-
-/// The instance id of a cluster that exists when the scenario starts. The option `new` omits it.
-const INSTANCE: InstanceId = InstanceId {
-    cluster: 9,
-    created: 0,
-    random: 0,
-};
 
 impl World {
     pub(super) fn group(&mut self, words: &Words<'_>) {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
-        let unbound = words.option("unbound").is_some();
         let witnesses = words.option("witnesses").unwrap_or_default();
         let is_witness = |id: u64| {
             witnesses
@@ -29,21 +21,29 @@ impl World {
                 .any(|witness| witness == id.to_string())
         };
         let initial_members = ids.iter().map(|&id| Member {
-            directory_id: (!unbound).then_some(100 + id),
+            directory_id: Some(first_directory(id).directory_id),
             witness: is_witness(id),
             ..Member::voter(id, format!("replica {id}"))
         });
-        let initial_members: Vec<Member> = initial_members.collect();
+        let mut first = SnapshotMeta {
+            membership: Membership::initial(initial_members),
+            ..SnapshotMeta::default()
+        };
+        if words.option("new").is_none() {
+            // The first leader has already appended version 2.
+            first.membership.version = 2;
+        }
+        if let Some(imported) = words.option("imported") {
+            first.advance_to(position(imported));
+        }
         let leader = words.number("leader");
         for id in ids.iter().copied() {
             let identity = Identity {
                 cluster: 9,
                 replica: ReplicaId(id),
-                directory_id: 100 + id,
-                incarnation: 1,
-                initial_members: initial_members.clone(),
+                directory_id: first_directory(id).directory_id,
             };
-            let mut config = Config::new(&identity);
+            let mut config = Config::new(&identity, 1);
             let limit = |name| words.number(name).map(|limit| limit as usize);
             config.max_in_flight_messages = limit("window").unwrap_or(256);
             config.max_in_flight_bytes =
@@ -54,23 +54,15 @@ impl World {
             config.max_uncommitted_bytes =
                 limit("uncommitted").unwrap_or(config.max_uncommitted_bytes);
             config.witness = is_witness(id);
-            config.bootstrap_wait = words.option("asks").map_or(Duration::ZERO, time);
             config.leases = words.option("lease").map(|longest| Leases {
                 longest: time(longest),
                 drift: Duration::ZERO,
             });
-            let base = SnapshotMeta {
-                position: LogId::default(),
-                membership: Membership {
-                    instance: words.option("new").is_none().then_some(INSTANCE),
-                    ..Membership::initial(initial_members.clone())
-                },
-                ..SnapshotMeta::default()
-            };
-            let mut disk = Disk {
-                base,
-                ..Disk::default()
-            };
+            let mut disk = Disk::default();
+            if id == ids[0] {
+                disk.base = first.clone();
+            }
+            disk.enter(&first);
             set_disk(&mut disk, words);
             if leader.is_some() {
                 // The election will increment the term, and the new leader will append an entry.
@@ -121,6 +113,7 @@ impl World {
         self.with_verbosity(Verbosity::Nothing, |world| world.drain(words.id(1)));
     }
 
+    /// Starts a host with an empty data directory, which waits until the cluster lists it.
     pub(super) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
         let any = self
@@ -128,30 +121,39 @@ impl World {
             .values()
             .next()
             .expect("cluster should exist before `join`");
-        let directory_id = match words.words.get(3) {
-            Some(directory_id) => number(directory_id),
-            None => 100 + id,
+        let member = match words.words.get(3) {
+            Some(directory_id) => MemberId::new(id, number(directory_id)),
+            None => first_directory(id),
         };
         let config = Config {
-            id: ReplicaId(id),
-            directory_id,
-            incarnation: 1,
+            id: member,
+            process: 1,
             seed: id,
-            has_joined: words.option("initial_members").is_none(),
-            requests_readmission: words.option("heals").is_some(),
             witness: words.option("witness").is_some(),
             ..any.config.clone()
         };
-        let mut disk = Disk::default();
-        if let Some(initial_members) = words.option("initial_members") {
-            let initial_members = initial_members.split(',').map(number);
-            let initial_members =
-                initial_members.map(|id| Member::voter(id, format!("replica {id}")));
-            disk.base.membership = Membership::initial(initial_members);
+        self.machines
+            .insert(id, Machine::new(config, Disk::default()));
+    }
+
+    /// Starts the joining hosts that can reach `id` and that its committed membership lists. This
+    /// stands for the join requests, which the node handles.
+    pub(super) fn accept_joiners(&mut self, id: u64) {
+        let is_connected =
+            |other| !self.cut.contains(&(id, other)) && !self.cut.contains(&(other, id));
+        let joiners = self.machines.iter();
+        let joiners = joiners.filter(|(other, host)| host.is_joining && is_connected(**other));
+        for joiner in Vec::from_iter(joiners.map(|(other, _)| *other)) {
+            let committed = self.machine(id).raft().committed_membership();
+            let machine = self.machine(joiner);
+            if committed.membership.contains(machine.config.id) {
+                machine.disk.enter(&committed);
+                machine.start();
+                self.print(format!("{joiner} is accepted at {}", committed.position));
+                // Discard the initial `Leadership` event.
+                self.machine(joiner).outputs();
+            }
         }
-        let machine = Machine::new(config, disk);
-        self.machines.insert(id, machine);
-        self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
     }
 }
 
@@ -164,9 +166,7 @@ fn set_disk(disk: &mut Disk, words: &Words<'_>) {
         term: words
             .number("term")
             .unwrap_or(last.term.max(disk.hard_state.term)),
-        vote: words
-            .number("vote")
-            .map(|id| Vote::new(ReplicaId(id), 100 + id)),
+        vote: words.number("vote").map(first_directory),
         committed: words
             .number("committed")
             .unwrap_or(disk.hard_state.committed),

@@ -1,7 +1,7 @@
 //! Safety properties that are checked in every scenario.
 
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
-use littleraft_core::{Entry, LogId, Member, Membership, Message, Raft, ReplicaId, Role, State};
+use littleraft_core::{Entry, LogId, MemberId, Message, Raft, Role, State};
 
 use super::world::World;
 
@@ -24,8 +24,13 @@ impl World {
             "replica {id} does not use the latest membership in its log"
         );
         if raft.state() == State::Leader {
-            let leader = self.leaders.entry(raft.term()).or_insert(id);
-            assert_eq!(*leader, id, "two leaders in term {}", raft.term());
+            let leader = self.leaders.entry(raft.term()).or_insert(machine.config.id);
+            assert_eq!(
+                *leader,
+                machine.config.id,
+                "two leaders in term {}",
+                raft.term()
+            );
         }
         if self.keeps_lost_entries == Some(id) {
             return;
@@ -52,17 +57,22 @@ impl World {
         if raft.state() != State::Leader {
             return;
         }
-        let holds = |id: ReplicaId| {
-            let disk = self.machines.get(&id.0).map(|machine| &machine.disk);
-            disk.is_some_and(|disk| disk.holds(position))
+        let holds = |id: &&MemberId| {
+            let mut machines = self.machines.values().chain(self.unmounted.values());
+            machines.any(|machine| machine.config.id == **id && machine.disk.holds(position))
         };
-        for role in [
-            |member: &Member| member.role,
-            |member: &Member| member.next_role,
-        ] {
-            let is_held = has_majority(raft.membership(), role, holds);
+        // The voters are determined independently of the code under test.
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        for member in &raft.membership().members {
+            let id = MemberId::new(member.id, member.directory_id.unwrap_or(0));
+            let promoted = member.replacement.filter(|new| new.is_promoted);
+            let next_id = promoted.map_or(id, |new| MemberId::new(member.id, new.directory_id));
+            old.extend((member.role == Some(Role::Voter)).then_some(id));
+            new.extend((member.next_role == Some(Role::Voter)).then_some(next_id));
+        }
+        for voters in [old, new] {
             assert!(
-                is_held,
+                2 * voters.iter().filter(holds).count() > voters.len(),
                 "entry {position} is committed but not durable on a majority"
             );
         }
@@ -73,10 +83,10 @@ impl World {
         if self.skips_safety_checks {
             return;
         }
-        let disk = &self.machines[&message.from.0].disk;
+        let disk = &self.machines[&message.from.replica.0].disk;
         let has_voted = |candidate| {
             let hard = disk.hard_state;
-            hard.term == message.term && hard.vote.map(|vote| vote.candidate) == Some(candidate)
+            hard.term == message.term && hard.vote == Some(candidate)
         };
         let is_kept = match &message.body {
             Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
@@ -93,23 +103,10 @@ impl World {
             },
             _ => true,
         };
-        let from = message.from;
+        let from = message.from.replica;
         assert!(
             is_kept,
             "replica {from} sent a message before persisting its state"
         );
     }
-}
-
-/// Returns whether `holds` is true for a majority of the voters. The implementation is independent
-/// of the code under test.
-fn has_majority(
-    members: &Membership,
-    role: fn(&Member) -> Option<Role>,
-    holds: impl Fn(ReplicaId) -> bool,
-) -> bool {
-    let voters = members.members.iter();
-    let voters = voters.filter(|member| role(member) == Some(Role::Voter));
-    let held: Vec<bool> = voters.map(|voter| holds(voter.id)).collect();
-    2 * held.iter().filter(|held| **held).count() > held.len()
 }

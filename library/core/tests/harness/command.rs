@@ -5,23 +5,29 @@
 //! Setup
 //! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
 //!     [message=..] [cache=..] [uncommitted=..] [apply=..] [lease=10s] [restarted=yes]
-//!     [unbound=yes] [witnesses=3,5] [asks=10s]
+//!     [witnesses=3,5] [new=yes] [imported=5@1]
 //!                            starts a cluster; with `leader`, the log's last entry is the
-//!                            leader's no-op; `asks` sets the bootstrap wait (default: none)
+//!                            leader's no-op; a `new` cluster has never had a leader, and its first
+//!                            member may have `imported` a state
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]
 //!                            restarts 2 with this state
 //! elect 1 [by 2 3]           elects 1, delivering its vote requests only to these voters
-//! join 4 [as 107] [witness=yes] [initial_members=1,2,3] [heals=yes]
-//!                            starts an empty replica; `as` sets its data directory id
+//! join 4 [as 107] [witness=yes]
+//!                            starts an empty replica, which is accepted as soon as it can reach a
+//!                            member whose committed membership lists it; `as` sets its data
+//!                            directory id (default: 100 plus the replica id)
 //! lost 5 except 3            declares that only 3 still has the committed entries from 5 on
 //!
 //! Requests
 //! propose 1 "x" [bytes=300] [after=w] [prefix=7]
 //!                            proposes "x", optionally ordered after the proposal "w"
 //! change 1 add:4 remove:2 voter:4 learner:2 spare:4 witness:4 address:2:x priority:2:5
-//!     timing:10ms:100ms readmit:2:5@1 [expecting=2]
+//!     timing:10ms:100ms replace:3:4 [expecting=2]
 //!                            proposes a membership change; `spare` adds a learner; if the leader
-//!                            appends a probe, quietly settles and retries, unless `retry=no`
+//!                            appends a probe, quietly settles and retries, unless `retry=no`;
+//!                            a new member gets the data directory of its host, if it has one;
+//!                            `replace:3:4:3` gives 4 the address of 3
+//! claim 1 3                  makes leader 1 give the listed id 3 to the directory on that host
 //! probe 1 remove:2           like `change`, but stops before the retry
 //! read 1 r                   starts a linearizable read named r
 //! ask 1 "x" | answer 1       sends a leader query, or responds to the oldest one
@@ -30,7 +36,7 @@
 //! timing 1 10ms 100ms        sets the heartbeat interval and the election timeout
 //!
 //! Network
-//! deliver 1->2 [first|last|urgent] [term=..] [incarnation=..] ...
+//! deliver 1->2 [first|last|urgent] [term=..] [process=..] ...
 //!                            delivers pending messages, optionally with altered fields
 //! deliver 1->2 3 [kept]      delivers the third pending message; `kept` leaves a copy
 //! drop 1->2 [first|last]     drops pending messages
@@ -52,8 +58,7 @@
 //! slow 2                     delays apply reports until `applied 2 first|last`
 //! hold 1                     postpones the next outputs until another input or `drain 1`
 //! crash 1 | restart 1        crashes or restarts 1, which loses all unsynced writes
-//! restart 1 start=3/7        restarts with startup count 3 and random part 7; a restored
-//!                            backup repeats only the count
+//! unmount 1 | mount 1        puts the data directory aside, or back for the next `restart`
 //!
 //! Time and output
 //! advance 1|all 400ms        advances the clock, waking the replica at its deadlines
@@ -70,9 +75,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_core::message::MessageClass;
-use littleraft_core::{Change, Input, LogId, Message, Proposal, ReplicaId, State, Timing};
+use littleraft_core::{
+    Change, Input, LogId, MemberId, Message, Proposal, ReplicaId, State, Timing,
+};
 
-use super::parse::{Words, altered, change, number, start, time};
+use super::parse::{Words, altered, change, number, time};
 use super::transcript;
 use super::world::{Verbosity, World};
 
@@ -113,15 +120,14 @@ impl World {
             }
             "probe" => self.probe(&words),
             "join" => self.join(&words),
-            // The safety checks assume that there is only one cluster.
-            "unchecked" => self.skips_safety_checks = true,
+            "claim" => self.claim(id(1), id(2)),
             "lost" => {
                 self.committed.retain(|index, _| *index < id(1));
                 self.keeps_lost_entries = Some(id(3));
             }
             "compact" => self.step(id(1), Input::Compact(id(2))),
-            "crashed" => self.step(id(1), Input::Crashed(ReplicaId(id(2)))),
-            "unreachable" => self.step(id(1), Input::Unreachable(ReplicaId(id(2)))),
+            "crashed" => self.step(id(1), Input::Crashed(self.member_id(id(2)))),
+            "unreachable" => self.step(id(1), Input::Unreachable(self.member_id(id(2)))),
             "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
             "stalled" => self.step(id(1), Input::ApplyStalled(words.word(2) == "yes")),
             "timing" => {
@@ -164,7 +170,7 @@ impl World {
             }
             "replay" => {
                 for message in self.kept[words.word(1)].clone() {
-                    self.deliver(message.to.0, altered(message, &words));
+                    self.deliver(message.to.replica.0, altered(message, &words));
                 }
             }
             "flushed" => {
@@ -201,8 +207,7 @@ impl World {
             }
             "restart" => {
                 let machine = self.machine(id(1));
-                let start = words.option("start").map(start);
-                machine.config.incarnation = start.unwrap_or(machine.config.incarnation + 1);
+                machine.config.process += 1;
                 machine.start();
                 self.quietly(|world| world.drain(id(1)));
                 self.record_action(id(1), "restarts", "重新启动");
@@ -246,6 +251,24 @@ impl World {
         self.verbosity = before;
     }
 
+    fn member_id(&self, id: u64) -> MemberId {
+        self.machines[&id].config.id
+    }
+
+    fn claim(&mut self, leader: u64, joiner: u64) {
+        let joiner = self.member_id(joiner);
+        let machine = self.machine(leader);
+        let now = machine.now();
+        let raft = machine.raft.as_mut().expect("replica should be running");
+        if let Err(rejection) = raft.change_membership(now, Change::Claim(joiner)) {
+            let joiner = transcript::member(joiner);
+            self.print(format!(
+                "{leader} rejects the claim of {joiner}: {rejection:?}"
+            ));
+        }
+        self.drain(leader);
+    }
+
     fn ticket(&mut self, what: &str) -> u64 {
         self.tickets.push(what.to_owned());
         self.tickets.len() as u64 - 1
@@ -281,7 +304,7 @@ impl World {
         self.step(words.id(1), Input::Propose { number, proposal });
     }
 
-    /// Returns the number for a proposal. Each incarnation of a replica has its own prefix.
+    /// Returns the number for a proposal. Each process of a replica has its own prefix.
     fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
         let own = self.machines[&words.id(1)].prefix();
         (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
@@ -308,7 +331,9 @@ impl World {
     }
 
     fn change_input(&mut self, words: &Words<'_>) -> Input {
-        let changes: Vec<Change> = words.words[2..].iter().map(|word| change(word)).collect();
+        let directory_of = |id| Some(self.machines.get(&id)?.config.id.directory_id);
+        let changes = words.words[2..].iter();
+        let changes: Vec<Change> = changes.map(|word| change(word, directory_of)).collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
         let proposal = Proposal {
             members_version: words.number("expecting"),
@@ -407,13 +432,19 @@ impl World {
     fn status(&mut self) {
         let ids: Vec<u64> = self.machines.keys().copied().collect();
         for id in ids {
-            let Some(raft) = &self.machine(id).raft else {
-                self.print(format!("{id} crashed"));
+            let machine = &self.machines[&id];
+            let Some(raft) = &machine.raft else {
+                let state = if machine.is_joining {
+                    "is joining"
+                } else {
+                    "crashed"
+                };
+                self.print(format!("{id} {state}"));
                 continue;
             };
             let part = match (raft.state(), raft.leader()) {
                 (State::Leader, _) => "leader".to_owned(),
-                (State::Follower, Some(leader)) => format!("follows {leader}"),
+                (State::Follower, Some(leader)) => format!("follows {}", leader.replica),
                 (State::Follower, None) => "has no leader".to_owned(),
                 (State::PreCandidate, _) => "pre-candidate".to_owned(),
                 (State::Candidate, _) => "candidate".to_owned(),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, Message, Now,
-    Outputs, Raft, ReplicaId, Restored, SnapshotMeta, Write,
+    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, MemberId, Message,
+    Now, Outputs, Raft, Restored, SnapshotMeta, Write,
 };
 
 /// The durable state.
@@ -20,6 +20,12 @@ impl Disk {
     pub fn last(&self) -> LogId {
         let last = self.entries.last().map(|entry| entry.position);
         last.unwrap_or(self.base.position)
+    }
+
+    /// Stores what a replica stores when it enters a cluster whose `committed` membership lists it.
+    pub fn enter(&mut self, committed: &SnapshotMeta) {
+        self.hard_state.lost_up_to = Some(committed.position).filter(|at| *at > self.last());
+        self.base.membership = committed.membership.clone();
     }
 
     pub fn keep(&mut self, write: Write) {
@@ -85,8 +91,10 @@ impl Disk {
 
 pub struct Machine {
     pub config: Config,
-    /// `None` after a crash.
+    /// `None` after a crash, and while the host is joining.
     pub raft: Option<Raft>,
+    /// Whether the host is running, but has no cluster yet.
+    pub is_joining: bool,
     pub clock: u64,
     pub disk: Disk,
     /// Writes that are not synced yet, each with the reply to send after its sync.
@@ -105,7 +113,7 @@ pub struct Machine {
     /// The queries that the state machine has not responded to yet.
     pub queries: VecDeque<LeaderQuery>,
     /// The time at which a snapshot was last sent to each follower that needs a snapshot.
-    snapshots_sent: BTreeMap<ReplicaId, u64>,
+    snapshots_sent: BTreeMap<MemberId, u64>,
     /// The commit index last shown in the transcript.
     pub shown_committed: u64,
 }
@@ -115,6 +123,7 @@ impl Machine {
         let mut machine = Self {
             config,
             raft: None,
+            is_joining: false,
             clock: 0,
             disk,
             writes: VecDeque::new(),
@@ -134,6 +143,10 @@ impl Machine {
     }
 
     pub fn start(&mut self) {
+        self.is_joining = self.disk.base.membership.members.is_empty();
+        if self.is_joining {
+            return;
+        }
         let now = self.now();
         let raft = Raft::new(self.config.clone(), self.disk.restored(), now);
         let raft = raft.expect("timeouts should be valid");
@@ -142,13 +155,15 @@ impl Machine {
         self.starts += 1;
     }
 
-    /// Returns the proposal number prefix of the current incarnation.
+    /// Returns the proposal number prefix of the current process.
     pub fn prefix(&self) -> u64 {
-        (self.config.id.0 << 16) + ((self.config.directory_id % 256) << 8) + self.starts
+        let id = self.config.id;
+        (id.replica.0 << 16) + ((id.directory_id % 256) << 8) + self.starts
     }
 
     pub fn crash(&mut self) {
         self.raft = None;
+        self.is_joining = false;
         self.writes.clear();
         self.snapshots_sent.clear();
         self.unreported.clear();
@@ -218,7 +233,7 @@ impl Machine {
     pub fn snapshots_due(&mut self) -> Vec<Message> {
         let (now, timeout) = (self.clock, self.config.timing.election.as_nanos() as u64);
         let followers: Vec<Follower> = self.raft().followers().collect();
-        let needs_one = |id: &ReplicaId| {
+        let needs_one = |id: &MemberId| {
             let mut needy = followers
                 .iter()
                 .filter(|follower| follower.needs_snapshot.is_some());
@@ -234,7 +249,7 @@ impl Machine {
             if sent.is_none_or(|sent| now >= sent + timeout) {
                 self.snapshots_sent.insert(id, now);
                 let snapshot = Body::InstallSnapshot(self.snapshot(index).into());
-                due.push(*self.raft().snapshot_message(id, snapshot));
+                due.push(*self.raft().message(id, snapshot));
             }
         }
         due

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_core::message::Body;
-use littleraft_core::{Change, Entry, EntryKind, LogId, Member, Message, ReplicaId, Role, Timing};
+use littleraft_core::{
+    Change, Entry, EntryKind, LogId, Member, MemberId, Message, ReplicaId, Role, Timing,
+};
 
 /// The words of a command, and its `name=value` options.
 pub struct Words<'a> {
@@ -57,12 +59,9 @@ pub fn number(word: &str) -> u64 {
         .unwrap_or_else(|_| panic!("expected a number, found {word:?}"))
 }
 
-/// Parses an incarnation number. `3/7` is the third startup, with the random part 7.
-pub fn start(word: &str) -> u64 {
-    let (count, random) = word
-        .split_once('/')
-        .expect("incarnation should have the form 3/7");
-    number(count) << 32 | number(random)
+/// Returns the data directory with which a replica starts, unless the scenario names another.
+pub fn first_directory(id: u64) -> MemberId {
+    MemberId::new(id, 100 + id)
 }
 
 pub fn time(word: &str) -> Duration {
@@ -90,16 +89,21 @@ pub fn log(text: &str) -> Vec<Entry> {
     entries
 }
 
-/// Parses a membership change such as `add:4`, `replace:2:4`, `remove:2` or `address:2:x`.
-pub fn change(word: &str) -> Change {
+/// Parses a membership change such as `add:4`, `replace:2:4`, `remove:2` or `address:2:x`. A new
+/// member gets the data directory that `directory_of` returns for its id.
+pub fn change(word: &str, directory_of: impl Fn(u64) -> Option<u64>) -> Change {
     let parts: Vec<&str> = word.split(':').collect();
     let id = || ReplicaId(number(parts[1]));
+    let voter = |id: &str| Member {
+        directory_id: directory_of(number(id)),
+        ..Member::voter(number(id), format!("replica {id}"))
+    };
     let join = |role, witness| {
         Change::Add(Member {
             role: Some(role),
             priority: parts.get(2).map_or(0, |word| number(word) as u32),
             witness,
-            ..Member::voter(id(), format!("replica {}", parts[1]))
+            ..voter(parts[1])
         })
     };
     let add = |role| join(role, false);
@@ -108,11 +112,11 @@ pub fn change(word: &str) -> Change {
         "witness" => join(Role::Voter, true),
         "replace" => Change::Add(Member {
             replaces: Some(id()),
-            ..Member::voter(number(parts[2]), format!("replica {}", parts[2]))
+            address: format!("replica {}", parts[parts.len() - 1]),
+            ..voter(parts[2])
         }),
         "spare" => add(Role::Learner),
         "remove" => Change::Remove(id()),
-        "readmit" => Change::Readmit(id(), position(parts[2])),
         "voter" => Change::SetRole(id(), Role::Voter),
         "learner" => Change::SetRole(id(), Role::Learner),
         "address" => Change::SetAddress(id(), parts[2].replace('_', " ")),
@@ -146,22 +150,17 @@ pub fn entry(index: u64, term: u64) -> Entry {
 pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     let set = |field: &mut u64, name| *field = words.number(name).unwrap_or(*field);
     set(&mut message.cluster, "cluster");
-    set(&mut message.from.0, "from");
-    set(&mut message.to.0, "to");
-    set(&mut message.incarnation, "incarnation");
+    set(&mut message.from.replica.0, "from");
+    set(&mut message.to.replica.0, "to");
+    set(&mut message.process, "process");
     if let Body::AppendEntries(append) = &mut message.body {
         append.acknowledged = words.number("acknowledged").or(append.acknowledged);
-    }
-    if let Some(forged) = words.number("replaced_in") {
-        message.body = Body::Replaced(forged);
     }
     if let Body::AppendEntriesReply(reply) = &mut message.body {
         reply.stamp.number = words.number("answers").unwrap_or(reply.stamp.number);
     }
-    message.incarnation = words.option("start").map_or(message.incarnation, start);
     set(&mut message.term, "term");
-    set(&mut message.from_directory_id, "directory_id");
-    set(&mut message.bound_in, "bound_in");
-    message.to_directory_id = words.number("meant_for").or(message.to_directory_id);
+    set(&mut message.from.directory_id, "directory_id");
+    set(&mut message.to.directory_id, "meant_for");
     message
 }

@@ -115,8 +115,8 @@ impl World {
             return;
         }
         let shown = frame::Message {
-            from: name(message.from.0),
-            to: name(message.to.0),
+            from: name(message.from.replica.0),
+            to: name(message.to.replica.0),
             kind: kind.to_owned(),
             sent: film.now,
             arrives: None,
@@ -201,9 +201,9 @@ impl World {
         let indexes = raft.base().index + 1..=raft.last().index;
         frame::Replica {
             state: narration::state(raft.state()),
-            part: narration::part(raft.membership().member(raft.config().id)),
+            part: narration::part(raft.membership().member(raft.config().id.replica)),
             term: raft.term(),
-            leader: raft.leader().map(|leader| name(leader.0)),
+            leader: raft.leader().map(|leader| name(leader.replica.0)),
             log: Log {
                 written: raft.last().index,
                 flushed: raft.durable(),

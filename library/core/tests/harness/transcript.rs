@@ -2,10 +2,11 @@
 
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 use littleraft_core::{
-    Campaign, Entry, EntryKind, LogId, Membership, Message, RaftEvent, Rejection, Role, State,
-    VoteRejection, Write,
+    Campaign, Entry, EntryKind, LogId, MemberId, Membership, Message, RaftEvent, Rejection, Role,
+    State, VoteRejection, Write,
 };
 
+use super::parse::first_directory;
 use super::world::Rounds;
 
 /// Formats positions as `3@1-5@1,6@2`, merging consecutive positions of the same term.
@@ -33,16 +34,24 @@ fn entries(entries: &[Entry]) -> String {
     positions(entries.iter().map(|entry| entry.position))
 }
 
-pub fn write(write: &Write, before: (u64, Option<u64>)) -> String {
+/// Formats a replica's first data directory as `3`, and any other one as `3/777`.
+pub fn member(id: MemberId) -> String {
+    if id == first_directory(id.replica.0) {
+        id.replica.to_string()
+    } else {
+        format!("{}/{}", id.replica, id.directory_id)
+    }
+}
+
+pub fn write(write: &Write, before: (u64, Option<MemberId>)) -> String {
     let mut parts = Vec::new();
     let hard_state = write.hard_state;
-    let vote = hard_state.vote.map(|vote| vote.candidate.0);
+    let vote = hard_state.vote;
     if (hard_state.term, vote) != before {
-        let vote = vote.map_or("no vote".into(), |vote| format!("vote for {vote}"));
+        let vote = vote.map_or("no vote".into(), |vote| {
+            format!("vote for {}", member(vote))
+        });
         parts.push(format!("term {}, {vote}", hard_state.term));
-    }
-    if let Some(version) = hard_state.replaced_in {
-        parts.push(format!("replaced in membership v{version}"));
     }
     if let Some(at) = hard_state.diverged_at {
         parts.push(format!("diverged at {at}"));
@@ -117,19 +126,24 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         }
         Body::Forward(forward) => format!("Forward {}", payload(&forward.proposal.payload)),
         Body::ForwardRejected(_, reason) => format!("Forward rejected: {}", rejection(reason)),
-        Body::Removed(version) => format!("Removed in membership v{version}"),
-        Body::Readmit { .. } => "Readmit".into(),
-        Body::ReleaseEntries(index) => format!("ReleaseEntries up to {index}"),
-        Body::LaterIncarnation(_) => "LaterIncarnation".into(),
+        Body::Removed {
+            committed,
+            is_replaced,
+        } => {
+            let kind = if *is_replaced { "Replaced" } else { "Removed" };
+            format!("{kind}, committed {committed}")
+        }
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),
         Body::Query(_, query) => format!("Query {}", payload(query)),
-        Body::Duplicate(peer) => format!("Duplicate of the cluster of {peer}"),
         Body::Answer(_, None) => "Answer (failed)".into(),
         Body::Answer(_, Some(answer)) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
-        Body::Stopped | Body::Ping(_) | Body::Pong(..) => unreachable!("only the engine sends it"),
-        Body::Replaced(version) => format!("Replaced in membership v{version}"),
+        Body::Transfer(Some(to)) => format!("Transfer to {to}"),
+        Body::Transfer(None) => "Transfer".into(),
+        Body::Stopped | Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {
+            unreachable!("the core does not send it")
+        }
     }
 }
 
@@ -151,26 +165,33 @@ pub fn applied(entry: &Entry) -> Option<String> {
 }
 
 /// Formats a membership as `membership v3: 1, 2, -3, +4, 5 (learner)`. In a joint configuration,
-/// `+` marks incoming voters and `-` outgoing ones.
+/// `+` marks incoming voters and `-` outgoing ones. A replacement is listed after the directory
+/// that it replaces.
 pub fn members(membership: &Membership) -> String {
-    let parts = membership.members.iter().map(|member| {
-        let (role, next) = (member.role, member.next_role);
+    let mut parts = Vec::new();
+    for listed in &membership.members {
         let votes = |role| role == Some(Role::Voter);
-        let sign = match (votes(role), votes(next)) {
-            (true, false) => "-",
-            (false, true) => "+",
-            (true, true) | (false, false) => "",
+        let (is_voter, is_next_voter) = (votes(listed.role), votes(listed.next_role));
+        let witness = if listed.witness { " (witness)" } else { "" };
+        let mut add = |name: String, is_voter, is_next_voter| {
+            parts.push(match (is_voter, is_next_voter) {
+                (true, true) => format!("{name}{witness}"),
+                (true, false) => format!("-{name}{witness}"),
+                (false, true) => format!("+{name}{witness}"),
+                (false, false) => format!("{name}{witness} (learner)"),
+            });
         };
-        let witness = if member.witness { " (witness)" } else { "" };
-        let learner = if votes(role) || votes(next) {
-            ""
-        } else {
-            " (learner)"
+        let name = match listed.directory_id {
+            Some(_) => member(listed.member_id()),
+            None => format!("{} (not joined)", listed.id),
         };
-        let id = member.id;
-        format!("{sign}{id}{witness}{learner}")
-    });
-    let parts: Vec<String> = parts.collect();
+        let is_replaced = listed.replacement.is_some_and(|new| new.is_promoted);
+        add(name, is_voter, is_next_voter && !is_replaced);
+        if let Some(new) = listed.replacement {
+            let name = member(MemberId::new(listed.id, new.directory_id));
+            add(name, false, is_next_voter && is_replaced);
+        }
+    }
     format!("membership v{}: {}", membership.version, parts.join(", "))
 }
 
@@ -200,9 +221,8 @@ pub fn event(event: &RaftEvent) -> String {
         },
         RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
         RaftEvent::Removed => "is removed".into(),
-        RaftEvent::Replaced(version) => format!("is replaced in membership v{version}"),
+        RaftEvent::Replaced => "is replaced".into(),
         RaftEvent::ClusterLostEntries(at) => format!("diverges from the leader at {at}"),
-        RaftEvent::StaleIncarnation => "raises its incarnation number".into(),
         RaftEvent::LostEntries(id, at) => format!("detects that {id} has lost entries up to {at}"),
         RaftEvent::Ignored(from, reason) => format!("ignores {from}: {reason:?}"),
         other => format!("{other:?}"),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use littleraft_core::message::{Body, MessageClass};
-use littleraft_core::{Apply, Input, Message, RaftEvent, State};
+use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, State};
 
 use super::machine::Machine;
 use super::recorder::Recorder;
@@ -13,7 +13,8 @@ use super::{narration, transcript};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Verbosity {
     All,
-    /// Everything except messages, writes, election timeouts and rejected votes.
+    /// Everything except messages, writes, election timeouts, rejected votes and misdirected
+    /// messages.
     Decisions,
     /// Only the results of proposals and reads.
     Answers,
@@ -56,7 +57,7 @@ pub struct World {
     transcript: Vec<String>,
     /// The term of each committed entry and the leader of each term, as first observed.
     pub(super) committed: BTreeMap<u64, u64>,
-    pub(super) leaders: BTreeMap<u64, u64>,
+    pub(super) leaders: BTreeMap<u64, MemberId>,
     /// The replica that still has committed entries that all other replicas have lost.
     pub(super) keeps_lost_entries: Option<u64>,
     /// Whether a mutant is being recorded, which disables the checks in `checks.rs`.
@@ -144,6 +145,7 @@ impl World {
         while self.drain_once(id) {}
         self.show_committed(id);
         self.check(id);
+        self.accept_joiners(id);
     }
 
     fn drain_once(&mut self, id: u64) -> bool {
@@ -160,9 +162,9 @@ impl World {
             self.record_event(id, narration::event(event));
             match event {
                 RaftEvent::FollowerMatched(_) => {}
-                RaftEvent::ElectionStarted(_) | RaftEvent::VoteRejected(..) => {
-                    self.print_detail(line)
-                }
+                RaftEvent::ElectionStarted(_)
+                | RaftEvent::VoteRejected(..)
+                | RaftEvent::Ignored(_, IgnoreReason::RecipientMismatch) => self.print_detail(line),
                 _ => self.print(line),
             }
         }
@@ -174,7 +176,7 @@ impl World {
                 .iter()
                 .filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
-            let known = (before.term, before.vote.map(|vote| vote.candidate.0));
+            let known = (before.term, before.vote);
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
             self.machine(id)
                 .writes
@@ -205,7 +207,7 @@ impl World {
             });
         }
         for query in outputs.queries {
-            let (what, from) = (transcript::payload(&query.query), query.from);
+            let (what, from) = (transcript::payload(&query.query), query.from.replica);
             let index = query.index;
             self.print_answer(format!(
                 "{id} handles query {what} from {from} once {index} is applied"
@@ -228,7 +230,8 @@ impl World {
         inputs.extend(self.apply(id, outputs.apply));
         for fetch in outputs.fetch {
             let (first, last, to) = (fetch.first, fetch.last, fetch.to);
-            self.print_detail(format!("{id} fetches {first}-{last} for {to}"));
+            let follower = transcript::member(to);
+            self.print_detail(format!("{id} fetches {first}-{last} for {follower}"));
             let machine = self.machine(id);
             if !machine.is_disk_hung {
                 let entries = if machine.is_log_unreadable {
@@ -288,13 +291,14 @@ impl World {
 
     fn send(&mut self, message: Message) {
         self.check_persisted(&message);
-        let link = (message.from.0, message.to.0);
+        let link = (message.from.replica.0, message.to.replica.0);
         let said = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);
         let lost = self.cut.contains(&link) || is_bulk;
         self.record_sent(&message, lost);
         if !lost {
-            self.print_detail(format!("{} -> {}   {said}", link.0, link.1));
+            let [from, to] = [message.from, message.to].map(transcript::member);
+            self.print_detail(format!("{from} -> {to}   {said}"));
             self.links.entry(link).or_default().push_back(message);
         }
     }
@@ -347,7 +351,8 @@ impl World {
         let is_vote =
             |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));
         let is_asked = |id| voters.contains(&id);
-        let is_ballot = |m: &Message| is_vote(m) && (is_asked(m.from.0) || is_asked(m.to.0));
+        let is_ballot =
+            |m: &Message| is_vote(m) && (is_asked(m.from.replica.0) || is_asked(m.to.replica.0));
         self.record_pre_votes(false);
         for &voter in voters {
             let machine = self.machine(voter);

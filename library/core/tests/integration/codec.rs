@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
-    VoteKind,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
+    Stamp, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, InstanceId,
-    LogId, Member, Membership, Message, Proposal, Rejection, ReplicaId, Role, SnapshotMeta, Timing,
-    Vote,
+    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, LogId, Member,
+    MemberId, Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta,
+    Timing,
 };
 
 /// A generator of random values of all types.
@@ -102,12 +103,8 @@ impl Any {
         }
     }
 
-    fn instance(&mut self) -> InstanceId {
-        InstanceId {
-            cluster: self.number(),
-            created: self.number(),
-            random: self.number(),
-        }
+    fn member_id(&mut self) -> MemberId {
+        MemberId::new(self.id(), self.number())
     }
 
     fn timing(&mut self) -> Timing {
@@ -122,15 +119,14 @@ impl Any {
     }
 
     fn change(&mut self) -> Change {
-        match self.below(9) {
+        match self.below(8) {
             0 => Change::Add(self.member()),
             1 => Change::Remove(self.id()),
             2 => Change::SetRole(self.id(), self.role()),
             3 => Change::SetAddress(self.id(), self.address()),
             4 => Change::SetPriority(self.id(), self.number() as u32),
-            5 => Change::Bind(self.id(), self.number()),
-            6 => Change::Readmit(self.id(), self.position()),
-            7 => Change::SetMetadata(self.id(), self.address()),
+            5 => Change::Claim(self.member_id()),
+            6 => Change::SetMetadata(self.id(), self.address()),
             _ => Change::SetTiming(self.timing()),
         }
     }
@@ -148,7 +144,7 @@ impl Any {
             8 => ChangeError::Witness(self.id()),
             9 => ChangeError::NoEligibleLeader,
             10 => ChangeError::StillActive(self.id()),
-            11 => ChangeError::NewerLog(self.id()),
+            11 => ChangeError::Unconfirmed,
             _ => ChangeError::Unreadable,
         };
         match self.below(9) {
@@ -172,6 +168,10 @@ impl Any {
         Member {
             id: self.id(),
             directory_id: self.maybe(Self::number),
+            replacement: self.maybe(|any| Replacement {
+                directory_id: any.number(),
+                is_promoted: any.truth(),
+            }),
             address: self.address(),
             role: self.maybe(Self::role),
             next_role: self.maybe(Self::role),
@@ -189,11 +189,12 @@ impl Any {
             // The highest bit of the term is a flag.
             position: LogId::new(index, term >> 1),
             membership: Membership {
-                token_hash: self.maybe(Self::number),
+                token_hash: self.number(),
                 version: self.number(),
                 members: self.some(Self::member),
                 timing: self.maybe(Self::timing),
-                instance: self.maybe(Self::instance),
+                cluster: self.number(),
+                settings_hash: self.number(),
             },
             terms: self.some(Self::position),
         }
@@ -203,8 +204,47 @@ impl Any {
         [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer][self.below(3) as usize]
     }
 
+    fn ping(&mut self) -> Box<Ping> {
+        Box::new(Ping {
+            source: self.address(),
+            target: self.address(),
+            missing: self.some(Self::member_id),
+            is_caught_up: self.truth(),
+            settings_hash: self.maybe(Self::number),
+        })
+    }
+
+    fn join_request(&mut self) -> JoinRequest {
+        JoinRequest {
+            address: self.address(),
+            witness: self.truth(),
+            token_hash: self.maybe(Self::number),
+            may_add: self.truth(),
+            initial_members: self.some(Self::member),
+        }
+    }
+
+    fn join_reply(&mut self) -> JoinReply {
+        let outcome = match self.below(3) {
+            0 => JoinOutcome::Accepted(self.base()),
+            1 => JoinOutcome::NoCluster {
+                settings_hash: self.maybe(Self::number),
+                initial_state: self.maybe(Self::number),
+            },
+            _ => {
+                let reasons = join_rejections();
+                JoinOutcome::Rejected(reasons[self.below(reasons.len() as u64) as usize].clone())
+            }
+        };
+        JoinReply {
+            address: self.address(),
+            process: self.number(),
+            outcome,
+        }
+    }
+
     fn body(&mut self) -> Body {
-        match self.below(20) {
+        match self.below(23) {
             0 => Body::RequestVote(RequestVote {
                 number: self.number(),
                 kind: self.vote_kind(),
@@ -251,7 +291,6 @@ impl Any {
                 },
             }),
             6 => Body::Forward(Forward {
-                process: self.number(),
                 number: self.number(),
                 proposal: self.proposal(),
             }),
@@ -261,21 +300,26 @@ impl Any {
                 number: self.number(),
                 index: self.number(),
             },
-            10 => Body::Removed(self.number()),
+            10 => Body::Removed {
+                committed: self.position(),
+                is_replaced: self.truth(),
+            },
             11 => Body::Heartbeat(Heartbeat {
                 stamp: self.stamp(),
                 committed: self.number(),
             }),
-            12 => Body::Replaced(self.number()),
-            16 => Body::BeginLogAfter(self.base().into()),
-            15 => Body::LaterIncarnation(self.number()),
+            12 => Body::Transfer(self.maybe(Self::id)),
             13 => Body::Query(self.number(), self.payload()),
             14 => Body::Answer(self.number(), self.maybe(Self::payload)),
-            18 => Body::ReleaseEntries(self.number()),
-            17 => Body::Readmit {
-                of: self.number(),
-                last: self.position(),
-            },
+            15 => Body::Stopped,
+            16 => Body::BeginLogAfter(self.base().into()),
+            17 => Body::Ping(self.ping()),
+            18 => Body::Pong(
+                self.ping(),
+                self.some(|any| (any.member_id(), any.address())),
+            ),
+            19 => Body::Join(self.join_request().into()),
+            20 => Body::JoinReply(self.join_reply().into()),
             _ => Body::TimeoutNow,
         }
     }
@@ -301,17 +345,31 @@ impl Any {
     fn message(&mut self) -> Message {
         Message {
             cluster: self.number(),
-            instance: self.maybe(Self::instance),
-            from: self.id(),
-            to: self.id(),
-            from_directory_id: self.number(),
-            bound_in: self.number(),
-            to_directory_id: self.maybe(Self::number),
-            incarnation: self.number(),
+            from: self.member_id(),
+            to: self.member_id(),
+            process: self.number(),
             term: self.number(),
             body: self.body(),
         }
     }
+}
+
+/// Returns all reasons, in the order of their codes.
+fn join_rejections() -> [JoinRejection; 12] {
+    [
+        JoinRejection::Token,
+        JoinRejection::NotListed,
+        JoinRejection::AddressOf(ReplicaId(3)),
+        JoinRejection::OtherAddress("localhost:7001".repeat(20)),
+        JoinRejection::Witness,
+        JoinRejection::StillActive,
+        JoinRejection::OtherCluster,
+        JoinRejection::NoLeader,
+        JoinRejection::Repairing,
+        JoinRejection::OtherSettings,
+        JoinRejection::NotReady,
+        JoinRejection::InProgress,
+    ]
 }
 
 fn check_round_trip<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
@@ -333,12 +391,12 @@ fn values_round_trip() {
         check_round_trip(&any.entry());
         check_round_trip(&any.base());
         check_round_trip(&any.change());
+        check_round_trip(&any.join_request());
+        check_round_trip(&any.join_reply());
         check_round_trip(&HardState {
             term: any.number(),
-            vote: any.maybe(|any| Vote::new(any.id(), any.number())),
-            is_rolled_back: any.maybe(Any::id).is_some(),
+            vote: any.maybe(Any::member_id),
             committed: any.number(),
-            replaced_in: any.maybe(Any::number),
             diverged_at: any.maybe(Any::position),
             lost_up_to: any.maybe(Any::position),
         });
@@ -346,8 +404,6 @@ fn values_round_trip() {
             cluster: any.number(),
             replica: any.id(),
             directory_id: any.number(),
-            incarnation: any.number(),
-            initial_members: any.some(Any::member),
         });
     }
 }
@@ -420,6 +476,11 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+fn numbers(numbers: &[u64]) -> String {
+    let bytes = numbers.iter().map(|number| hex(&number.to_le_bytes()));
+    bytes.collect()
+}
+
 /// A change to these bytes is a format change: older log files become unreadable, and different
 /// versions can no longer communicate.
 #[test]
@@ -443,13 +504,9 @@ fn entry_encoding_is_stable() {
 fn message_encoding_is_stable() {
     let message = Message {
         cluster: 9,
-        instance: None,
-        from: ReplicaId(2),
-        to: ReplicaId(3),
-        from_directory_id: 0xf0,
-        bound_in: 0xb0,
-        to_directory_id: Some(0xf1),
-        incarnation: 4,
+        from: MemberId::new(2, 0xf0),
+        to: MemberId::new(3, 0xf1),
+        process: 4,
         term: 7,
         body: Body::AppendEntries(AppendEntries {
             stamp: Stamp {
@@ -466,24 +523,88 @@ fn message_encoding_is_stable() {
             entries: [golden_entry()].into(),
         }),
     };
-    let numbers = |numbers: &[u64]| -> String {
-        let bytes = numbers.iter().map(|number| hex(&number.to_le_bytes()));
-        bytes.collect()
-    };
     let expected = [
-        "08".to_owned(),                     // version
-        numbers(&[9]) + "00",                // cluster, instance
-        numbers(&[2, 3, 0xf0, 0xb0]),        // from, to, from_directory_id, bound_in
-        "01".to_owned() + &numbers(&[0xf1]), // to_directory_id
-        numbers(&[4, 7]),                    // incarnation, term
-        "03".to_owned(),                     // AppendEntries
-        numbers(&[0x11, 0x12, 0x13, 0x14]),  // number, sent, round, estimate
-        numbers(&[1, 4, 3, 2]),              // prev: term, index; committed; compact_to
-        "01000000".to_owned(),               // one entry
+        "09".to_owned(),                    // version
+        numbers(&[9]),                      // cluster
+        numbers(&[2, 0xf0, 3, 0xf1]),       // from, to
+        numbers(&[4, 7]),                   // process, term
+        "03".to_owned(),                    // AppendEntries
+        numbers(&[0x11, 0x12, 0x13, 0x14]), // number, sent, round, estimate
+        numbers(&[1, 4, 3, 2]),             // prev: term, index; committed; compact_to
+        "01000000".to_owned(),              // one entry
         hex(&golden_entry().to_bytes()),
         numbers(&[0]) + "00", // time, acknowledged
     ];
     assert_eq!(hex(&message.to_bytes()), expected.concat());
+}
+
+#[test]
+fn join_request_encoding_is_stable() {
+    let member = Member {
+        directory_id: Some(0xf0),
+        replacement: Some(Replacement {
+            directory_id: 0xf1,
+            is_promoted: true,
+        }),
+        priority: 5,
+        metadata: "m".into(),
+        ..Member::voter(2, "b")
+    };
+    let request = JoinRequest {
+        address: "a".into(),
+        witness: false,
+        token_hash: Some(7),
+        may_add: true,
+        initial_members: vec![member],
+    };
+    let expected = concat!(
+        "15",                   // Join
+        "0100000061",           // address
+        "00",                   // witness
+        "010700000000000000",   // token_hash
+        "01",                   // may_add
+        "01000000",             // one member
+        "0200000000000000",     // id
+        "01f000000000000000",   // directory_id
+        "01f10000000000000001", // replacement
+        "0100000062",           // address
+        "01000100",             // role, next_role
+        "0000",                 // promote_when_caught_up, replaces
+        "05000000",             // priority
+        "00",                   // witness
+        "010000006d",           // metadata
+    );
+    assert_eq!(hex(&Body::Join(request.into()).to_bytes()), expected);
+}
+
+#[test]
+fn join_reply_encoding_is_stable() {
+    let encode = |outcome| {
+        let reply = JoinReply {
+            address: "a".into(),
+            process: 4,
+            outcome,
+        };
+        hex(&Body::JoinReply(reply.into()).to_bytes())
+    };
+    // JoinReply, address, process
+    let head = format!("160100000061{}", numbers(&[4]));
+    let base = Any(7).base();
+    let expected = format!("{head}00{}", hex(&base.to_bytes()));
+    assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
+    let no_cluster = JoinOutcome::NoCluster {
+        settings_hash: Some(7),
+        initial_state: None,
+    };
+    assert_eq!(encode(no_cluster), format!("{head}0101{}00", numbers(&[7])));
+    for (code, reason) in join_rejections().into_iter().enumerate() {
+        check_round_trip(&reason);
+        let encoded = encode(JoinOutcome::Rejected(reason));
+        assert!(
+            encoded.starts_with(&format!("{head}02{code:02x}")),
+            "{encoded}"
+        );
+    }
 }
 
 #[test]

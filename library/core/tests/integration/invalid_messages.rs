@@ -10,11 +10,11 @@ use littleraft_core::message::{
     VoteKind,
 };
 use littleraft_core::{
-    Codec, Config, Entry, EntryKind, Fetch, Input, LogId, Member, Membership, Message, Now,
-    Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+    Codec, Entry, EntryKind, Fetch, Input, LogId, Membership, Message, Now, Proposal, Raft,
+    Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 
-use crate::peer::{identity, message};
+use crate::peer::{config, member_id, message, voters};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -30,22 +30,16 @@ struct TestReplica {
 
 impl TestReplica {
     fn new() -> Self {
-        let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
-        let identity = identity(1, &initial_members);
         let base = SnapshotMeta {
             position: LogId::default(),
-            membership: Membership::initial(initial_members),
+            membership: voters(1..=3),
             ..SnapshotMeta::default()
         };
         let restored = Restored {
             base,
             ..Restored::default()
         };
-        let config = Config {
-            bootstrap_wait: Duration::ZERO,
-            ..Config::new(&identity)
-        };
-        let raft = Raft::new(config, restored, Now::default());
+        let raft = Raft::new(config(1), restored, Now::default());
         Self {
             raft: raft.expect("timeouts should be valid"),
             now: 0,
@@ -100,7 +94,7 @@ impl TestReplica {
         let mut replica = Self::new();
         let entries = (1..=3).map(|index| entry(index, 5)).collect();
         replica.receive(2, 5, append(LogId::default(), entries));
-        assert_eq!(replica.raft.leader(), Some(ReplicaId(2)));
+        assert_eq!(replica.raft.leader(), Some(member_id(2)));
         assert_eq!(replica.raft.last(), LogId::new(3, 5));
         replica
     }
@@ -112,7 +106,8 @@ impl TestReplica {
             replica.now += SECOND / 10;
             replica.step(Input::Wake);
             while let Some(request) = replica.sent.pop() {
-                if let (Body::RequestVote(vote), ReplicaId(2)) = (&request.body, request.to) {
+                if let (Body::RequestVote(vote), ReplicaId(2)) = (&request.body, request.to.replica)
+                {
                     let granted = RequestVoteReply {
                         number: vote.number,
                         kind: vote.kind,
@@ -289,7 +284,7 @@ fn invalid_snapshot_is_not_stored() {
 /// timeouts would effectively disable heartbeats.
 #[test]
 fn invalid_membership_is_not_appended() {
-    let possible = Membership::initial((1..=3).map(|id| Member::voter(id, "")));
+    let possible = voters(1..=3);
     let never = Duration::from_nanos(u64::MAX);
     let timing = Timing {
         heartbeat: never,
@@ -424,12 +419,11 @@ impl Any {
                 },
             }),
             8 => Body::Forward(Forward {
-                process: self.below(2),
                 number,
                 proposal: Proposal::command(0, Bytes::from_static(b"x")),
             }),
             9 => Body::ForwardRejected(number, Rejection::Busy),
-            _ => match self.below(9) {
+            _ => match self.below(11) {
                 0 => Body::ReadIndex(number),
                 4 => Body::Query(number, Bytes::from_static(b"?")),
                 5 => Body::Answer(number, Some(Bytes::from_static(b"!"))),
@@ -447,6 +441,11 @@ impl Any {
                     committed: self.number(last),
                 }),
                 3 => Body::BeginLogAfter(self.chunk(raft, number).base.into()),
+                6 => Body::Transfer((self.below(2) == 0).then(|| ReplicaId(self.number(2)))),
+                7 => Body::Removed {
+                    committed: self.position(raft),
+                    is_replaced: self.below(2) == 0,
+                },
                 _ => Body::TimeoutNow,
             },
         }
@@ -493,7 +492,9 @@ fn no_message_causes_a_panic() {
                     // Raise the term slowly. Otherwise, the first message would raise it so far
                     // that all later messages would be stale.
                     let term = (replica.raft.term() + 1).saturating_sub(any.below(5) / 2);
-                    replica.receive(2 + any.below(2), term, body);
+                    let mut message = message(2 + any.below(2), term, body);
+                    message.process += u64::from(any.below(10) == 0);
+                    replica.step(Input::Message(message.into()));
                 }
             }
             parts[match replica.raft.state() {

@@ -1,30 +1,38 @@
 //! Helpers for tests with a single replica.
 
 use littleraft_core::message::Body;
-use littleraft_core::{Identity, Member, Message, ReplicaId};
+use littleraft_core::{Config, Identity, Member, MemberId, Membership, Message, ReplicaId};
 
-/// Returns the identity of a replica at its first startup.
-pub fn identity(id: u64, initial_members: &[Member]) -> Identity {
-    Identity {
+/// Returns the first data directory of a replica.
+pub fn member_id(id: u64) -> MemberId {
+    MemberId::new(id, 100 + id)
+}
+
+/// Returns the default configuration of a replica.
+pub fn config(id: u64) -> Config {
+    let identity = Identity {
         cluster: 9,
         replica: ReplicaId(id),
-        directory_id: 100 + id,
-        incarnation: 1,
-        initial_members: initial_members.to_vec(),
-    }
+        directory_id: member_id(id).directory_id,
+    };
+    Config::new(&identity, 1)
+}
+
+/// Returns the first membership of a cluster with these voters.
+pub fn voters(ids: impl IntoIterator<Item = u64>) -> Membership {
+    Membership::initial(ids.into_iter().map(|id| Member {
+        directory_id: Some(member_id(id).directory_id),
+        ..Member::voter(id, id.to_string())
+    }))
 }
 
 /// Returns a message from replica `from` to replica 1.
 pub fn message(from: u64, term: u64, body: Body) -> Message {
     Message {
         cluster: 9,
-        instance: None,
-        from: ReplicaId(from),
-        to: ReplicaId(1),
-        from_directory_id: 100 + from,
-        bound_in: 0,
-        to_directory_id: None,
-        incarnation: 1,
+        from: member_id(from),
+        to: member_id(1),
+        process: 1,
         term,
         body,
     }

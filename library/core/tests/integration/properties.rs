@@ -11,20 +11,11 @@ use littleraft_core::message::{
     VoteKind,
 };
 use littleraft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now,
-    Outputs, Proposal, Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Input, LogId, Message, Now, Outputs, Proposal,
+    Raft, Rejection, Restored, SnapshotMeta, State, Timing,
 };
 
-use crate::peer::{identity, message};
-
-fn config(id: u64) -> Config {
-    let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
-    let identity = identity(id, &initial_members);
-    Config {
-        bootstrap_wait: Duration::ZERO,
-        ..Config::new(&identity)
-    }
-}
+use crate::peer::{config, member_id, message, voters};
 
 /// Returns a replica of a three-replica cluster, with log entries of the given terms.
 fn replica(id: u64, terms: &[u64], now: Now) -> Raft {
@@ -48,7 +39,6 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
             payload: Bytes::new(),
         });
     }
-    let members = (1..=3).map(|id| Member::voter(id, ""));
     let restored = Restored {
         hard_state: HardState {
             term: terms.last().copied().unwrap_or(0),
@@ -56,7 +46,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
         },
         base: SnapshotMeta {
             position: LogId::default(),
-            membership: Membership::initial(members),
+            membership: voters(1..=3),
             ..SnapshotMeta::default()
         },
         terms: runs,
@@ -109,16 +99,13 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
     let mut messages = drain(raft, now);
     while raft.state() != State::Leader {
         let request = messages.iter().find_map(|message| match &message.body {
-            Body::RequestVote(vote) if message.to == ReplicaId(3) => Some((message, vote)),
+            Body::RequestVote(vote) if message.to == member_id(3) => Some((message, vote)),
             _ => None,
         });
         let (message, vote) = request.expect("candidate should request a vote");
         let reply = Message {
             from: message.to,
             to: message.from,
-            from_directory_id: 103,
-            bound_in: 0,
-            to_directory_id: None,
             body: Body::RequestVoteReply(RequestVoteReply {
                 number: vote.number,
                 kind: vote.kind,
@@ -150,7 +137,7 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
         assert!(rounds < 50_000, "the logs do not converge");
         rounds += 1;
         for message in messages.drain(..) {
-            if message.to == ReplicaId(2) {
+            if message.to == member_id(2) {
                 second.step(now, Input::Message(message.into()));
             }
         }
@@ -217,7 +204,7 @@ fn p16_stale_rejection_never_lowers_match_index() {
     let (mut rejections, mut matched) = (Vec::new(), 0);
     while !under_way.is_empty() {
         let message = under_way.remove(0);
-        if message.to == ReplicaId(3) {
+        if message.to == member_id(3) {
             continue;
         }
         second.step(now, Input::Message(message.into()));
@@ -430,12 +417,9 @@ fn acknowledged(message: &Message) -> Option<Message> {
         return None;
     };
     let last = append.prev.index + append.entries.len() as u64;
-    (message.to == ReplicaId(2)).then(|| Message {
+    (message.to == member_id(2)).then(|| Message {
         from: message.to,
         to: message.from,
-        from_directory_id: 102,
-        bound_in: 0,
-        to_directory_id: None,
         body: Body::AppendEntriesReply(AppendEntriesReply {
             stamp: append.stamp,
             promise: 0,
@@ -450,19 +434,16 @@ fn acknowledged(message: &Message) -> Option<Message> {
 /// Replicas with the same seed get different election timeouts, in every round and after every
 /// restart.
 #[test]
-fn p11_election_timeouts_differ_by_replica_incarnation_and_round() {
+fn p11_election_timeouts_differ_by_replica_process_and_round() {
     let mut waits = BTreeSet::new();
-    for (id, incarnation) in
-        (1..=3).flat_map(|id| (1..=4).map(move |incarnation| (id, incarnation)))
-    {
+    for (id, process) in (1..=3).flat_map(|id| (1..=4).map(move |process| (id, process))) {
         let config = Config {
-            incarnation,
+            process,
             seed: 7,
             ..config(id)
         };
-        let members = (1..=3).map(|id| Member::voter(id, ""));
         let mut restored = Restored::default();
-        restored.base.membership = Membership::initial(members);
+        restored.base.membership = voters(1..=3);
         let mut raft = Raft::new(config, restored, at(0)).expect("timeouts should be valid");
         let mut now = 0;
         for _ in 0..4 {

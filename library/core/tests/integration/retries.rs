@@ -4,19 +4,16 @@
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
 use littleraft_core::{
-    Config, EntryKind, HardState, Input, LogId, Member, Membership, Message, Now, Proposal, Raft,
-    Restored, SnapshotMeta, State,
+    EntryKind, HardState, Input, LogId, Message, Now, Proposal, Raft, Restored, SnapshotMeta, State,
 };
 
-use crate::peer::{identity, message};
+use crate::peer::{config, message, voters};
 
 const LAST: u64 = 30;
 
 /// Returns a leader whose follower has an empty log. The leader's log starts after `base`, and none
 /// of its entries are cached.
 fn leader(base: u64) -> (Raft, Now) {
-    let initial_members = vec![Member::voter(1, "a"), Member::voter(2, "b")];
-    let identity = identity(1, &initial_members);
     let restored = Restored {
         hard_state: HardState {
             term: 1,
@@ -26,15 +23,15 @@ fn leader(base: u64) -> (Raft, Now) {
         },
         base: SnapshotMeta {
             position: LogId::new(base, u64::from(base > 0)),
-            membership: Membership::initial(initial_members),
+            membership: voters(1..=2),
             ..SnapshotMeta::default()
         },
         terms: vec![LogId::new(base + 1, 1)],
         last: LAST,
         ..Restored::default()
     };
-    let config = Config::new(&identity);
-    let mut raft = Raft::new(config, restored, Now::default()).expect("timeouts should be valid");
+    let mut raft =
+        Raft::new(config(1), restored, Now::default()).expect("timeouts should be valid");
     let now = Now {
         monotonic: raft.deadline().unwrap(),
         wall: 0,

@@ -1,14 +1,10 @@
 //! Witness tests that cannot be written as scenarios.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Stamp};
-use littleraft_core::{
-    Config, Entry, EntryKind, Input, LogId, Member, Membership, Now, Raft, Restored, SnapshotMeta,
-};
+use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Raft, Restored, SnapshotMeta};
 
-use crate::peer::{identity, message};
+use crate::peer::{config, message, voters};
 
 const NOW: Now = Now {
     monotonic: 0,
@@ -17,21 +13,13 @@ const NOW: Now = Now {
 
 /// Returns replica 1 of a three-replica cluster. It follows replica 2 and has entries 1@5 to 3@5.
 fn replica(witness: bool) -> Raft {
-    let member = |id| {
-        if id == 1 && witness {
-            Member::witness(id, "")
-        } else {
-            Member::voter(id, "")
-        }
-    };
-    let initial_members: Vec<Member> = (1..=3).map(member).collect();
-    let identity = identity(1, &initial_members);
-    let mut config = Config::new(&identity);
+    let mut membership = voters(1..=3);
+    membership.members[0].witness = witness;
+    let mut config = config(1);
     config.witness = witness;
-    config.bootstrap_wait = Duration::ZERO;
     let base = SnapshotMeta {
         position: LogId::default(),
-        membership: Membership::initial(initial_members),
+        membership,
         ..SnapshotMeta::default()
     };
     let restored = Restored {

@@ -7,7 +7,7 @@ use littleraft::status::{Follower, State, Status};
 use serde::{Deserialize, Serialize};
 
 use super::clock::{millis, now};
-use crate::frame::{self, Log, MemberRole, PageEvent, Replica, Timer};
+use crate::frame::{self, Condition, Log, MemberRole, PageEvent, Replica, Timer};
 
 /// The state of one replica at one point in time.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub struct Report {
     pub run: u64,
     /// The timestamp, in microseconds. An integer survives the JSON encoding unchanged.
     pub micros: u64,
-    /// The cluster ID, or 0 if the replica has not found its cluster yet.
+    /// The cluster ID, or 0 if the replica has no cluster yet.
     pub cluster: u64,
     pub replica: Replica,
     /// The membership, by ID.
@@ -56,6 +56,11 @@ fn replica(status: &Status) -> Replica {
             State::PreCandidate => frame::State::PreCandidate,
             State::Candidate => frame::State::Candidate,
             State::Leader => frame::State::Leader,
+        },
+        // The reason is omitted, because it may quote the application's errors and paths.
+        condition: match status.joining {
+            Some(_) => Condition::Joining,
+            None => Condition::Runs,
         },
         term: status.term,
         leader: status.leader.map(|leader| leader.to_string()),

@@ -10,10 +10,10 @@
 //! - The reply also contains the addresses of the members that the sender cannot reach, so two
 //!   members that have both moved find each other through a third.
 //!
-//! Once a new address has been in use for a while, it is recorded in the membership (`changes.rs`).
-//! Safety never depends on any of this, because the core ignores messages for another recipient.
+//! Pings name a data directory, so no other process can redirect a member's messages. Only an
+//! operator changes the recorded address. Safety never depends on any of this, because the core
+//! ignores messages for another recipient.
 
-mod changes;
 mod peer;
 #[cfg(test)]
 mod tests;
@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Backoff, Member, Message, ReplicaId};
+use littleraft_core::{Backoff, Member, MemberId, Message};
 
-pub(crate) use self::changes::AddressChanges;
 use self::peer::Peer;
+use crate::identity::is_same_address;
 
 /// The interval between two rounds of pings. It starts at the minimum after a change, and doubles
 /// for as long as a member does not respond.
@@ -36,24 +36,24 @@ const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const GUESTS_MAX: usize = 256;
 /// The length above which an address from a peer is ignored.
-pub const ADDRESS_BYTES_MAX: usize = 1024;
+const ADDRESS_BYTES_MAX: usize = 1024;
 
 /// The addresses of a replica and of its peers. All times are on the monotonic clock.
 #[derive(Debug)]
 pub(crate) struct AddressBook {
-    id: ReplicaId,
+    id: MemberId,
     /// This replica's configured address, which takes precedence over its recorded one.
     pub(crate) advertised: Option<String>,
     /// This replica's address in the last membership that listed it.
     recorded: String,
     members: Vec<Member>,
-    peers: BTreeMap<ReplicaId, Peer>,
+    peers: BTreeMap<MemberId, Peer>,
     next_round: Option<u64>,
     intervals: Backoff,
 }
 
 impl AddressBook {
-    pub(crate) fn new(id: ReplicaId) -> Self {
+    pub(crate) fn new(id: MemberId) -> Self {
         Self {
             id,
             advertised: None,
@@ -70,27 +70,40 @@ impl AddressBook {
         match &message.body {
             Body::Ping(ping) => Some(ping.target.clone().into()),
             Body::Pong(ping, _) => Some(ping.source.clone().into()),
+            Body::JoinReply(reply) => Some(reply.address.clone().into()),
             _ => self.route(message.to).map(|at| Cow::Borrowed(&**at)),
         }
     }
 
-    pub(crate) fn route(&self, id: ReplicaId) -> Option<&Arc<str>> {
+    pub(crate) fn route(&self, id: MemberId) -> Option<&Arc<str>> {
         self.peers.get(&id)?.route()
     }
 
-    pub(crate) fn confirmed(&self, id: ReplicaId) -> Option<&str> {
+    pub(crate) fn confirmed(&self, id: MemberId) -> Option<&str> {
         Some(self.peers.get(&id)?.confirmed()?)
     }
 
-    pub(crate) fn routes(&self) -> impl Iterator<Item = (ReplicaId, &Arc<str>)> {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (MemberId, &Arc<str>)> {
         let peers = self.peers.iter();
         peers.filter_map(|(id, peer)| Some((*id, peer.route()?)))
     }
 
-    /// Returns the member whose recorded address is `address`.
-    pub(crate) fn member_at(&self, address: &str) -> Option<ReplicaId> {
-        let mut peers = self.peers.iter();
-        Some(*peers.find(|(_, peer)| peer.recorded() == Some(address))?.0)
+    /// Returns the members whose recorded address is `address`. A replacement may share it.
+    pub(crate) fn members_at(&self, address: &str) -> impl Iterator<Item = MemberId> {
+        let peers = self.peers.iter();
+        peers.filter_map(move |(id, peer)| (peer.recorded() == Some(address)).then_some(*id))
+    }
+
+    /// Returns whether a member responds, and was caught up at its last ping.
+    pub(crate) fn is_caught_up(&self, id: MemberId) -> bool {
+        let peer = self.peers.get(&id);
+        peer.is_some_and(|peer| peer.is_caught_up && peer.confirmed().is_some())
+    }
+
+    /// Returns this replica's recorded address, if it is running at another one.
+    pub(crate) fn moved_from(&self) -> Option<&str> {
+        let is_same = is_same_address(self.advertised.as_ref()?, &self.recorded);
+        (!is_same && !self.recorded.is_empty()).then_some(&self.recorded)
     }
 
     /// Returns when [`begin_round`](Self::begin_round) is due.
@@ -98,24 +111,27 @@ impl AddressBook {
         self.next_round
     }
 
-    /// Adopts the addresses of a membership. An empty one leaves the configured members in place.
+    /// Adopts the addresses of a membership. Members that have not joined yet are pinged too, so
+    /// that an idle replica finds the cluster.
     pub(crate) fn set_members(&mut self, now: u64, members: &[Member]) {
-        let is_same = |(a, b): (&Member, &Member)| a.id == b.id && a.address == b.address;
-        let is_unchanged =
-            members.len() == self.members.len() && members.iter().zip(&self.members).all(is_same);
-        if members.is_empty() || is_unchanged {
+        if members == self.members {
             return;
         }
+        let mut listed = BTreeMap::new();
+        for member in members {
+            let ids = member.directories().chain([member.member_id()]);
+            listed.extend(ids.map(|id| (id, &member.address)));
+        }
         for (id, peer) in &mut self.peers {
-            if !members.iter().any(|member| member.id == *id) {
+            if !listed.contains_key(id) {
                 peer.remove_from_members();
             }
         }
-        for Member { id, address, .. } in members {
-            if *id == self.id {
+        for (id, address) in listed {
+            if id == self.id {
                 self.recorded.clone_from(address);
-            } else if !address.is_empty() {
-                self.peers.entry(*id).or_default().record(address);
+            } else if id.replica != self.id.replica && !address.is_empty() {
+                self.peers.entry(id).or_default().record(address);
             }
         }
         self.members = members.to_vec();
@@ -125,7 +141,7 @@ impl AddressBook {
 
     /// Returns the pings to send, each with the replica that is expected to reply. An address fails
     /// if it has not replied for `timeout`.
-    pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(ReplicaId, Ping)> {
+    pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(MemberId, Ping)> {
         let (mut targets, mut missing) = (Vec::new(), Vec::new());
         for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
             targets.extend(
@@ -138,7 +154,7 @@ impl AddressBook {
         let source = self.advertised.as_ref().unwrap_or(&self.recorded);
         // Two members may have swapped addresses.
         if !missing.is_empty() && *source != self.recorded && !self.recorded.is_empty() {
-            targets.push((ReplicaId(0), self.recorded.as_str().into()));
+            targets.push((MemberId::new(0, 0), self.recorded.as_str().into()));
         }
         if missing.is_empty() {
             self.intervals = Backoff::new(INTERVAL_MAX, INTERVAL_MAX);
@@ -149,6 +165,8 @@ impl AddressBook {
             source: source.clone(),
             target: target.to_string(),
             missing: missing.clone(),
+            is_caught_up: false,
+            settings_hash: None,
         };
         targets.into_iter().map(|(id, at)| (id, ping(at))).collect()
     }
@@ -157,11 +175,12 @@ impl AddressBook {
     pub(crate) fn handle_ping(
         &mut self,
         now: u64,
-        from: ReplicaId,
+        from: MemberId,
         ping: &Ping,
-    ) -> Vec<(ReplicaId, String)> {
+    ) -> Vec<(MemberId, String)> {
         if from != self.id {
-            self.peers.entry(from).or_default().last_contact = now;
+            let peer = self.peers.entry(from).or_default();
+            (peer.last_contact, peer.is_caught_up) = (now, ping.is_caught_up);
             self.report(now, from, &ping.source);
             self.limit_guests();
         }
@@ -171,7 +190,7 @@ impl AddressBook {
     }
 
     /// Handles a reply from `target`. `from` is `None` if the sender belongs to another cluster.
-    pub(crate) fn handle_pong(&mut self, now: u64, from: Option<ReplicaId>, target: &str) {
+    pub(crate) fn handle_pong(&mut self, now: u64, from: Option<MemberId>, target: &str) {
         let mut has_failed = false;
         for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
             if Some(*id) == from {
@@ -188,15 +207,18 @@ impl AddressBook {
 
     /// Stores an address at which a known replica may listen. It is tested before it replaces the
     /// recorded one.
-    pub(crate) fn report(&mut self, now: u64, id: ReplicaId, address: &str) {
-        let peer = self.peers.get_mut(&id).filter(|_| is_valid(address));
+    pub(crate) fn report(&mut self, now: u64, id: MemberId, address: &str) {
+        let peer = self
+            .peers
+            .get_mut(&id)
+            .filter(|_| is_valid_address(address));
         if peer.is_some_and(|peer| peer.report(address) && peer.confirmed().is_none()) {
             self.schedule_round(now);
         }
     }
 
     /// Records that the transport cannot deliver messages to the current address of `id`.
-    pub(crate) fn handle_unreachable(&mut self, now: u64, id: ReplicaId) {
+    pub(crate) fn handle_unreachable(&mut self, now: u64, id: MemberId) {
         let (Some(address), Some(peer)) = (self.route(id).cloned(), self.peers.get_mut(&id)) else {
             return;
         };
@@ -226,6 +248,6 @@ impl AddressBook {
 }
 
 /// Returns whether an address from a peer can be used.
-pub(crate) fn is_valid(address: &str) -> bool {
+pub fn is_valid_address(address: &str) -> bool {
     (1..=ADDRESS_BYTES_MAX).contains(&address.len())
 }

@@ -47,6 +47,8 @@ pub(super) struct Peer {
     last_confirmed: Option<Arc<str>>,
     /// The time of the replica's last ping.
     pub(super) last_contact: u64,
+    /// Whether it was caught up at that time.
+    pub(super) is_caught_up: bool,
 }
 
 impl Peer {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use littleraft_core::message::Ping;
-use littleraft_core::{Member, ReplicaId};
+use littleraft_core::{Member, MemberId};
 
 use super::{AddressBook, GUESTS_MAX, INTERVAL_MIN};
 
@@ -17,8 +17,16 @@ struct Network {
     now: u64,
 }
 
+fn member_id(id: u64) -> MemberId {
+    MemberId::new(id, id)
+}
+
 fn members(members: &[(u64, &str)]) -> Vec<Member> {
-    Vec::from_iter(members.iter().map(|(id, at)| Member::voter(*id, *at)))
+    let member = |(id, at): &(u64, &str)| Member {
+        directory_id: Some(*id),
+        ..Member::voter(*id, *at)
+    };
+    members.iter().map(member).collect()
 }
 
 impl Network {
@@ -32,7 +40,7 @@ impl Network {
     }
 
     fn start(&mut self, id: u64, address: &str, known: &[(u64, &str)]) {
-        let mut book = AddressBook::new(ReplicaId(id));
+        let mut book = AddressBook::new(member_id(id));
         book.advertised = Some(address.into());
         book.set_members(self.now, &members(known));
         self.books.insert(address.into(), book);
@@ -43,7 +51,7 @@ impl Network {
     }
 
     fn route(&self, from: &str, to: u64) -> Option<&str> {
-        Some(self.books[from].route(ReplicaId(to))?)
+        Some(self.books[from].route(member_id(to))?)
     }
 
     /// Runs for five seconds, and returns all pings.
@@ -118,7 +126,7 @@ fn moved_members_find_each_other_through_a_third() {
 fn lost_message_does_not_revert_to_a_dead_address() {
     let mut network = Network::with(&[(1, "a"), (2, "x")]);
     let now = network.now;
-    network.book("a").handle_unreachable(now, ReplicaId(2));
+    network.book("a").handle_unreachable(now, member_id(2));
     assert_eq!(network.route("a", 2), Some("x"));
 }
 
@@ -156,8 +164,10 @@ fn least_recent_guest_is_evicted() {
             source: id.to_string(),
             target: "a".into(),
             missing: Vec::new(),
+            is_caught_up: false,
+            settings_hash: None,
         };
-        network.book("a").handle_ping(id, ReplicaId(id), &ping);
+        network.book("a").handle_ping(id, member_id(id), &ping);
     }
     let routes = [2, 10, 11].map(|id| network.route("a", id));
     assert_eq!(routes, [Some("b"), None, Some("11")]);

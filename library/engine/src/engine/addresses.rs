@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Member, Message, Now, ReplicaId, State};
+use littleraft_core::{Member, MemberId, Message, Now, ReplicaId, State};
 
 use super::Engine;
-use crate::addresses::is_valid;
-use crate::error::Rejected;
+use crate::addresses::is_valid_address;
+use crate::error::{Rejected, StopReason};
 use crate::event::Event;
-use crate::pending::Responder;
+use crate::identity::settings_hash;
 use crate::raw::RawStateMachine;
-use crate::requests::changes::ChangeRequest;
 use crate::{after, is_due};
 
 /// The time for which a warning about a peer is not repeated.
@@ -24,15 +23,32 @@ const WARNINGS_MAX: usize = 16;
 const MISSING_MAX: usize = 1024;
 
 impl<M: RawStateMachine> Engine<M> {
-    /// Sets the address that this replica advertises instead of its recorded one, and the members
-    /// that it contacts until it has a membership. Call it before the first input.
-    pub fn configure_addresses(&mut self, now: Now, own: Option<String>, members: &[Member]) {
-        if let Some(address) = own.clone() {
-            let id = self.raft.config().id;
-            self.address_changes.found(now, &self.raft, id, address);
+    /// Sets the address at which this replica is running, and the configured members, whose
+    /// addresses are tried if the recorded ones fail. Call it before the first input.
+    pub fn configure_addresses(&mut self, now: Now, own: &str, configured: &[Member]) {
+        let membership = self.raft.membership();
+        self.addresses.advertised = (!own.is_empty()).then(|| own.into());
+        self.addresses
+            .set_members(now.monotonic, &membership.members);
+        for Member { id, address, .. } in configured {
+            if let Some(member) = membership.member(*id) {
+                self.addresses
+                    .report(now.monotonic, member.member_id(), address);
+            }
         }
-        self.addresses.advertised = own;
-        self.addresses.set_members(now.monotonic, members);
+    }
+
+    /// Returns whether the cluster could commit without this replica, as of the last pings: a
+    /// quorum of the other members is caught up, and one of them is eligible to lead.
+    pub fn others_form_majority(&self) -> bool {
+        self.others_form_majority
+    }
+
+    pub(super) fn update_majority(&mut self) {
+        let members = self.raft.membership();
+        let is_ready = |id| self.addresses.is_caught_up(id);
+        self.others_form_majority = members.has_quorum_of(is_ready)
+            && members.ids().any(|id| is_ready(id) && members.may_lead(id));
     }
 
     /// Returns the address to which `message` must be sent. If there is none, drop the message.
@@ -41,7 +57,7 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Returns the current address of each known replica.
-    pub fn routes(&self) -> impl Iterator<Item = (ReplicaId, &Arc<str>)> {
+    pub fn routes(&self) -> impl Iterator<Item = (MemberId, &Arc<str>)> {
         self.addresses.routes()
     }
 
@@ -49,10 +65,10 @@ impl<M: RawStateMachine> Engine<M> {
     /// they need not wait for an election timeout.
     pub fn stop_notices(&self) -> impl Iterator<Item = Box<Message>> {
         let (raft, id) = (&self.raft, self.raft.config().id);
-        let members = raft.membership().members.iter();
-        members
-            .filter(move |member| raft.state() == State::Leader && member.id != id)
-            .map(|member| raft.message(member.id, Body::Stopped))
+        let others = raft.membership().ids().filter(move |other| *other != id);
+        others
+            .filter(|_| raft.state() == State::Leader)
+            .map(|other| raft.message(other, Body::Stopped))
     }
 
     /// Adopts the latest membership, and sends the pings that are due.
@@ -62,24 +78,44 @@ impl<M: RawStateMachine> Engine<M> {
         if is_due(self.addresses.deadline(), now) {
             let timeout = self.effective_timeout_nanos();
             let pings = self.addresses.begin_round(now.monotonic, timeout);
-            let message = |(to, ping)| self.raft.message(to, Body::Ping(Box::new(ping)));
+            let (raft, leads) = (&self.raft, self.raft.state() == State::Leader);
+            let message = |(to, ping)| {
+                let ping = Ping {
+                    is_caught_up: raft.is_caught_up(),
+                    settings_hash: leads.then_some(raft.membership().settings_hash),
+                    ..ping
+                };
+                raft.message(to, Body::Ping(Box::new(ping)))
+            };
             // The recipient may need the ping in order to reply to the other messages.
             self.outputs
                 .messages
                 .splice(..0, pings.into_iter().map(message));
+            self.update_majority();
+            if let Some(recorded) = self.addresses.moved_from() {
+                let text = format!(
+                    "the membership lists this replica at {recorded}, which is not its address; \
+                     change the member's address, or it cannot rejoin after a disk loss"
+                );
+                self.warn(now, text);
+            }
         }
     }
 
     pub(super) fn handle_ping(&mut self, now: Now, message: &Message, ping: &Ping) {
-        if !is_valid(&ping.source) || !is_valid(&ping.target) || ping.missing.len() > MISSING_MAX {
+        if !is_valid_address(&ping.source)
+            || !is_valid_address(&ping.target)
+            || ping.missing.len() > MISSING_MAX
+        {
             return;
         }
         if let Some(reason) = self.cluster_mismatch(message) {
-            if message.to == self.raft.config().id {
-                self.outputs.foreign_peers.push(ping.source.clone());
+            if self.is_from_original(message, ping) {
+                let peer = message.from.replica;
+                self.outputs.stop = Some(StopReason::ClusterConflict { peer });
             }
             // Each new source costs the transport a connection, so they share the warnings' limit.
-            if self.warn_about_peer(now, message.from, &ping.source, &reason) {
+            if self.warn_about_peer(now, message.from.replica, &ping.source, &reason) {
                 self.send_pong(message.from, ping.clone(), Vec::new());
             }
             return;
@@ -87,6 +123,7 @@ impl<M: RawStateMachine> Engine<M> {
         let found = self
             .addresses
             .handle_ping(now.monotonic, message.from, ping);
+        self.update_majority();
         // The sender's own address is wrong if a wrong one was recorded for it.
         let confirmed = self.addresses.confirmed(message.from);
         if let Some(source) = confirmed
@@ -105,7 +142,21 @@ impl<M: RawStateMachine> Engine<M> {
         self.send_pong(message.from, ping.clone(), found);
     }
 
-    fn send_pong(&mut self, to: ReplicaId, ping: Ping, found: Vec<(ReplicaId, String)>) {
+    /// Returns whether this replica was the sole initial member of its cluster, and the leader of
+    /// another cluster with the same settings lists an earlier data directory of it. A sole member
+    /// has nobody to consult before it bootstraps, so it does that again after losing its disk.
+    fn is_from_original(&self, message: &Message, ping: &Ping) -> bool {
+        let (own, membership) = (self.raft.config().id, self.raft.membership());
+        let sole = settings_hash(
+            membership.token_hash,
+            &[Member::voter(own.replica, &ping.target)],
+        );
+        (membership.settings_hash, ping.settings_hash) == (sole, Some(sole))
+            && message.to.replica == own.replica
+            && ![0, own.directory_id].contains(&message.to.directory_id)
+    }
+
+    fn send_pong(&mut self, to: MemberId, ping: Ping, found: Vec<(MemberId, String)>) {
         let pong = self.raft.message(to, Body::Pong(Box::new(ping), found));
         self.outputs.messages.push(pong);
     }
@@ -115,21 +166,24 @@ impl<M: RawStateMachine> Engine<M> {
         now: Now,
         message: &Message,
         target: &str,
-        found: &[(ReplicaId, String)],
+        found: &[(MemberId, String)],
     ) {
-        if !is_valid(target) {
+        if !is_valid_address(target) {
             return;
         }
         let (from, mismatch) = (message.from, self.cluster_mismatch(message));
         let peer = mismatch.is_none().then_some(from);
         self.addresses.handle_pong(now.monotonic, peer, target);
-        if let Some(by) = self
-            .addresses
-            .member_at(target)
-            .filter(|id| Some(*id) != peer)
-        {
+        self.update_majority();
+        let expected = Vec::from_iter(self.addresses.members_at(target));
+        if !expected.is_empty() && !peer.is_some_and(|peer| expected.contains(&peer)) {
+            let (by, found) = (expected[0].replica, from.replica);
             let reason = mismatch.unwrap_or_else(|| {
-                format!("found replica {from} at this address instead; correct the address")
+                format!(
+                    "found replica {found} with a data directory that this replica does not list; \
+                     this is normal until this replica has caught up, and otherwise the address is \
+                     wrong or that directory is a leftover"
+                )
             });
             self.warn_about_peer(now, by, target, &reason);
             let reason = reason.into();
@@ -140,9 +194,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.addresses.report(now.monotonic, *id, address);
         }
         if self.addresses.route(peer).is_some_and(|at| **at == *target) {
-            self.address_changes
-                .found(now, &self.raft, peer, target.into());
-            self.events.add(Event::Reconnected(peer));
+            self.events.add(Event::Reconnected(peer.replica));
         }
     }
 
@@ -150,16 +202,21 @@ impl<M: RawStateMachine> Engine<M> {
         let (ours, theirs) = (self.raft.config().cluster, message.cluster);
         (ours != theirs).then(|| {
             format!(
-                "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; compare the \
-                 initial members, witnesses and token on both sides; a replica that bootstrapped \
-                 its own cluster instead of joining must join with a new data directory"
+                "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; check the \
+                 addresses; a replica can only join another cluster with an empty data directory"
             )
         })
     }
 
-    /// Reports a misconfigured peer once per interval. Returns `false` if there are too many.
     fn warn_about_peer(&mut self, now: Now, id: ReplicaId, address: &str, reason: &str) -> bool {
-        let text = format!("cannot use replica {id} at {address}: {reason}");
+        self.warn(
+            now,
+            format!("cannot use replica {id} at {address}: {reason}"),
+        )
+    }
+
+    /// Reports a misconfiguration once per interval. Returns `false` if there are too many.
+    pub fn warn(&mut self, now: Now, text: String) -> bool {
         let warnings = &mut self.peer_warnings;
         warnings.retain(|_, expires_at| now.monotonic < *expires_at);
         if warnings.len() < WARNINGS_MAX && !warnings.contains_key(&text) {
@@ -167,24 +224,6 @@ impl<M: RawStateMachine> Engine<M> {
             self.events.add(Event::Warning(text.clone()));
         }
         warnings.contains_key(&text)
-    }
-
-    /// Proposes to record the addresses of the members that have moved.
-    pub(super) fn record_address_changes(&mut self, now: Now) {
-        let changes = self.address_changes.changes(now, &self.raft);
-        if changes.is_empty() {
-            return;
-        }
-        let (answer, _nobody_waits) = Responder::new();
-        let request = ChangeRequest {
-            changes,
-            // Several followers may propose the leader's address.
-            if_version: Some(self.raft.membership().version),
-            timeout: self.config.timeout,
-            awaits_voters: false,
-            answer,
-        };
-        self.change_members(now, request);
     }
 }
 
@@ -201,13 +240,15 @@ mod tests {
             source: source.into(),
             target: "a".into(),
             missing: Vec::new(),
+            is_caught_up: false,
+            settings_hash: None,
         })
     }
 
     /// Returns the addresses to which a replica replies.
     fn replies(messages: impl IntoIterator<Item = Message>) -> Vec<String> {
         let mut engine = engine(ELECTION);
-        engine.configure_addresses(START, None, &[Member::voter(2, "b")]);
+        engine.configure_addresses(START, "", &[Member::voter(2, "b")]);
         for message in messages {
             engine.step(START, EngineInput::message(message.into()));
         }

@@ -2,7 +2,6 @@
 
 mod addresses;
 mod leader_timers;
-mod readmission;
 mod setup;
 mod snapshots;
 mod stall;
@@ -13,17 +12,15 @@ use std::mem;
 
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Apply, Codec, EntryKind, IgnoreReason, Input, LogId, Message, Now, Raft, RaftEvent, ReplicaId,
-    Write,
+    Apply, Codec, EntryKind, Input, LogId, MemberId, Message, Now, Raft, RaftEvent, Write,
 };
 
 use self::leader_timers::LeaderTimers;
 use self::stall::Stall;
-use crate::addresses::{AddressBook, AddressChanges};
+use crate::addresses::AddressBook;
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Rejected;
-use crate::event::explain;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::is_due;
 use crate::log_writer::LogWork;
@@ -56,7 +53,8 @@ pub struct Engine<M: RawStateMachine> {
     /// Pending leader queries (`Replica::query_leader`).
     queries: LeaderQueries,
     changes: Changes,
-    transfers: Vec<TransferRequest>,
+    /// Leadership transfers, each with the leader at the time of the request.
+    transfers: Vec<(TransferRequest, MemberId)>,
     /// The deadlines that callers have chosen.
     deadlines: Deadlines,
     /// The other deadlines, which are extended while the network is slow.
@@ -66,13 +64,11 @@ pub struct Engine<M: RawStateMachine> {
     numbers: NumberGenerator,
 
     /// The last observed term and leader.
-    leadership: (u64, Option<ReplicaId>),
+    leadership: (u64, Option<MemberId>),
     /// Set while this replica is the leader.
     leader_timers: Option<LeaderTimers>,
     /// The last rejection of this replica's connection by a peer. Cleared when a leader is known.
     rejected: Option<Rejected>,
-    /// Whether this replica has requested re-admission and has not caught up yet.
-    awaits_readmission: bool,
     /// The last index that was passed to the applier. `applied` holds the progress that the applier
     /// last reported.
     applying: u64,
@@ -82,7 +78,7 @@ pub struct Engine<M: RawStateMachine> {
     has_digests: bool,
 
     addresses: AddressBook,
-    address_changes: AddressChanges,
+    others_form_majority: bool,
     /// The recent warnings about misconfigured peers, and when each may be repeated.
     peer_warnings: BTreeMap<String, u64>,
     compaction: Compaction,
@@ -112,6 +108,7 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::Raft(input) => {
                 if let Input::Unreachable(peer) = input {
                     self.addresses.handle_unreachable(now.monotonic, peer);
+                    self.update_majority();
                 }
                 self.events.inspect_input(&input);
                 self.raft.step(now, input);
@@ -131,9 +128,6 @@ impl<M: RawStateMachine> Engine<M> {
             self.queries.repeat(now, &mut self.raft);
         }
         self.fire_leader_timers(now);
-        if is_due(self.address_changes.deadline(&self.raft), now) {
-            self.record_address_changes(now);
-        }
         self.compact(now);
     }
 
@@ -148,7 +142,6 @@ impl<M: RawStateMachine> Engine<M> {
             self.queries.repeat_at(),
             self.leader_timers_due(),
             self.addresses.deadline(),
-            self.address_changes.deadline(&self.raft),
             self.snapshot_sender.deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -177,7 +170,6 @@ impl<M: RawStateMachine> Engine<M> {
     /// Forwards the core's outputs, and completes the requests that they resolve.
     fn pass_on_outputs(&mut self, now: Now) {
         let raft = self.raft.outputs(now);
-        self.track_readmission(&raft.messages);
         self.outputs.messages.extend(raft.messages);
         let files = raft.fetch.into_iter().map(FileWork::Fetch);
         let chunks = raft.chunks.into_iter();
@@ -283,7 +275,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         if let Some(report) = applied.digest_report {
-            let command = DigestCommand::Report(self.raft.config().id, report);
+            let command = DigestCommand::Report(self.raft.config().id.replica, report);
             self.propose_internal(now, EntryKind::Digest, command.to_bytes());
         }
         self.raft.step(now, Input::Applied(applied.index));
@@ -301,6 +293,13 @@ impl<M: RawStateMachine> Engine<M> {
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
+        // The lost predecessor of this data directory receives messages until it has been replaced.
+        let own = self.raft.config();
+        if (message.cluster, message.to.replica) == (own.cluster, own.id.replica)
+            && message.to != own.id
+        {
+            return;
+        }
         // The core ignores and reports such a message, so nothing else may act on it.
         if self.raft.is_misdirected(&message) {
             return self.raft.step(now, Input::Message(message));
@@ -323,13 +322,8 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn event(&mut self, now: Now, event: RaftEvent) {
-        match event {
-            RaftEvent::FollowerMatched(_) => self.schedule_digest_comparison(now),
-            RaftEvent::Ignored(by, reason @ IgnoreReason::RecipientDirectoryId) => {
-                let reason = explain(reason).into();
-                self.rejected(Rejected { by, reason });
-            }
-            _ => {}
+        if let RaftEvent::FollowerMatched(_) = event {
+            self.schedule_digest_comparison(now);
         }
         self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
         self.events.inspect_event(event);

@@ -22,7 +22,7 @@ impl<M: RawStateMachine> Engine<M> {
         let base = restored.base.position.index;
         let compaction = Compaction::new(engine, &restored, applied, saved);
         let newest = restored.tail.last().map_or(0, |entry| entry.time);
-        let snapshot_sender = SnapshotSender::new(config.incarnation, engine.snapshot_rate);
+        let snapshot_sender = SnapshotSender::new(config.first_number(), engine.snapshot_rate);
         let mut raft = Raft::new(config, restored, now)?;
         if applied > base {
             raft.step(now, Input::Applied(applied));
@@ -42,7 +42,6 @@ impl<M: RawStateMachine> Engine<M> {
             leadership: (0, None),
             leader_timers: None,
             rejected: None,
-            awaits_readmission: false,
             applying: applied,
             applied: Applied {
                 index: applied,
@@ -52,7 +51,7 @@ impl<M: RawStateMachine> Engine<M> {
             stall: Stall::default(),
             has_digests: false,
             addresses: AddressBook::new(raft.config().id),
-            address_changes: AddressChanges::default(),
+            others_form_majority: false,
             peer_warnings: BTreeMap::new(),
             compaction,
             snapshot_sender,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use littleraft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
-use littleraft_core::{Input, Now, ReplicaId, SnapshotMeta};
+use littleraft_core::{Input, MemberId, Now, SnapshotMeta};
 
 use super::Engine;
 use crate::event::Event;
@@ -47,21 +47,21 @@ impl<M: RawStateMachine> Engine<M> {
         let StoredChunk { from, base, reply } = chunk;
         let is_intact = reply.outcome == SnapshotOutcome::Received;
         let reply = Body::InstallSnapshotReply(reply);
-        self.outputs
-            .messages
-            .push(self.raft.snapshot_message(from, reply));
+        self.outputs.messages.push(self.raft.message(from, reply));
         if is_intact {
             self.events
-                .add(Event::SnapshotReceived(from, base.position));
+                .add(Event::SnapshotReceived(from.replica, base.position));
             let input = Input::SnapshotStored(base);
             self.raft.step(now, input);
         }
     }
 
-    pub(super) fn handle_snapshot_read(&mut self, now: Now, to: ReplicaId, reading: SnapshotRead) {
+    pub(super) fn handle_snapshot_read(&mut self, now: Now, to: MemberId, reading: SnapshotRead) {
         if let SnapshotRead::Found(reader) = &reading {
-            self.events
-                .add(Event::SendingSnapshot(to, reader.label.base().position));
+            self.events.add(Event::SendingSnapshot(
+                to.replica,
+                reader.label.base().position,
+            ));
         }
         let election = self.effective_timeout_nanos();
         let sender = &mut self.snapshot_sender;
@@ -75,8 +75,8 @@ impl<M: RawStateMachine> Engine<M> {
             .filter(|it| {
                 raft.membership().may_lead(it.id) && it.needs_snapshot.is_none() && !it.is_stalled
             })
-            .map(|it| it.id)
-            .min_by_key(|id| (*id < own, *id));
+            .map(|it| it.id.replica)
+            .min_by_key(|id| (*id < own.replica, *id));
         if successor.is_some() {
             self.raft.step(now, Input::TransferLeadership(successor));
         }
@@ -86,20 +86,20 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn send_snapshots(
         &mut self,
         now: Now,
-        replies: Vec<(ReplicaId, InstallSnapshotReply)>,
+        replies: Vec<(MemberId, InstallSnapshotReply)>,
     ) {
         let (now, election) = (now.monotonic, self.effective_timeout_nanos());
         let sender = &mut self.snapshot_sender;
         for (from, reply) in replies {
             if sender.handle_reply(now, election, from, reply) {
-                self.events.add(Event::SnapshotSent(from));
+                self.events.add(Event::SnapshotSent(from.replica));
             }
         }
         for sending in sender.run(now, election, self.raft.followers()) {
             match sending {
                 SenderAction::Find(wanted) => self.outputs.apply.push(ApplyWork::Source(wanted)),
                 SenderAction::Send(to, chunk) => {
-                    let message = self.raft.snapshot_message(to, Body::InstallSnapshot(chunk));
+                    let message = self.raft.message(to, Body::InstallSnapshot(chunk));
                     self.outputs.messages.push(message);
                 }
             }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use littleraft_core::message::AppendEntriesReply;
-use littleraft_core::{Input, Now, ReplicaId};
+use littleraft_core::{Input, MemberId, Now};
 
 use super::Engine;
 use crate::event::Event;
@@ -92,7 +92,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn transfer_if_stalled(
         &mut self,
         now: Now,
-        from: ReplicaId,
+        from: MemberId,
         reply: &AppendEntriesReply,
     ) {
         let election = self.configured_timeout();
@@ -122,8 +122,9 @@ impl<M: RawStateMachine> Engine<M> {
         self.events.add(Event::ApplyStalled {
             applied: self.applied.index,
             duration: Duration::from_nanos(now.monotonic - work.since),
-            successor: from,
+            successor: from.replica,
         });
-        self.raft.step(now, Input::TransferLeadership(Some(from)));
+        self.raft
+            .step(now, Input::TransferLeadership(Some(from.replica)));
     }
 }

@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{Input, Now, Rejection, State};
+use littleraft_core::{Change, Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;
@@ -23,10 +23,6 @@ const FAILOVER_TIMEOUTS: u32 = 5;
 
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
-        if self.awaits_readmission {
-            let reject = move || submission.waiter.fail(ProposeError::Repairing);
-            return self.outputs.ended.add(reject);
-        }
         let timeout = submission.timeout.unwrap_or(self.config.timeout);
         if self.apply_wait() > timeout {
             let reject = move || submission.waiter.fail(ProposeError::Busy);
@@ -121,41 +117,54 @@ impl<M: RawStateMachine> Engine<M> {
         self.changes.add(now, request);
     }
 
+    /// Starts a membership change for a joining replica, which repeats its request until it is in.
+    ///
+    /// # Errors
+    ///
+    /// See [`Raft::change_membership`](littleraft_core::Raft::change_membership).
+    pub fn admit(&mut self, now: Now, change: Change) -> Result<(), Rejection> {
+        self.raft.change_membership(self.clock.tick(now), change)
+    }
+
     /// Starts a leadership transfer. It times out after two election timeouts: one for the target
-    /// to catch up, and one for the election.
+    /// to catch up, and one for the election. A follower allows a third one for its request.
     pub(super) fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {
-        let leader = self.raft.leader();
-        if leader != Some(self.raft.config().id) {
-            let outcome = Err(TransferError::NotLeader { leader });
+        let Some(leader) = self.raft.leader() else {
+            let outcome = Err(TransferError::NoLeader);
             return self.outputs.ended.add(move || request.answer.send(outcome));
-        }
+        };
         let targets = self
             .raft
             .followers()
-            .filter(|it| request.to.is_none_or(|to| to == it.id));
+            .filter(|it| request.to.is_none_or(|to| to == it.id.replica));
         let timeout = targets
             .map(|it| it.election_timeout)
             .fold(self.raft.election_timeout(), Duration::max);
-        let end = after(now, 2 * timeout);
+        let end = after(
+            now,
+            (2 + u32::from(leader != self.raft.config().id)) * timeout,
+        );
         self.deadlines.add(end, request.answer.expirable());
         self.raft.step(now, Input::TransferLeadership(request.to));
-        self.transfers.push(request);
+        self.transfers.push((request, leader));
         self.end_transfers();
     }
 
     /// Completes the transfers whose target has become leader.
     pub(super) fn end_transfers(&mut self) {
-        let us = self.raft.config().id;
         let Some(leader) = self.raft.leader() else {
             return;
         };
-        for request in mem::take(&mut self.transfers) {
-            if request.to.map_or(leader != us, |to| to == leader) {
+        for (request, former) in mem::take(&mut self.transfers) {
+            if request
+                .to
+                .map_or(leader != former, |to| to == leader.replica)
+            {
                 self.outputs
                     .ended
-                    .add(move || request.answer.send(Ok(leader)))
+                    .add(move || request.answer.send(Ok(leader.replica)))
             } else {
-                self.transfers.push(request)
+                self.transfers.push((request, former))
             }
         }
     }
@@ -196,7 +205,8 @@ impl<M: RawStateMachine> Engine<M> {
             self.reads.forget_expired();
             self.queries.forget_expired();
             self.changes.forget_expired();
-            self.transfers.retain(|transfer| !transfer.answer.is_over());
+            self.transfers
+                .retain(|(transfer, _)| !transfer.answer.is_over());
         }
     }
 

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+pub use littleraft_core::join::JoinRejection;
 pub use littleraft_core::{ChangeError, DecodeError};
 use littleraft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
+pub use self::join::JoinError;
 pub use self::propose::{ProposeError, UnknownCause};
 pub use self::start::StartError;
 use crate::pending::Abandoned;
 
+mod join;
 mod propose;
 mod start;
 
@@ -19,7 +22,7 @@ const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-he
     member; otherwise keep all data directories, and run `recover` on a healthy member or restore \
     a backup";
 
-/// A peer's rejection of a connection from this replica.
+/// A peer's rejection of this replica or of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
     /// The replica that rejected this one.
@@ -32,7 +35,7 @@ impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "replica {} rejected the connection from this replica: {}",
+            "replica {} rejected this replica: {}",
             self.by, self.reason
         )
     }
@@ -45,8 +48,7 @@ pub enum ReadError {
     /// No leader confirmed the read before the timeout.
     #[error("no leader confirmed the read before the timeout; retry when a majority is up")]
     NoLeader,
-    /// No leader was found before the timeout, and a peer rejected the connection from this
-    /// replica.
+    /// No leader was found before the timeout, and a peer rejected this replica or its connection.
     #[error("no leader was found in time, and {0}")]
     Rejected(Rejected),
     /// The index was not applied locally before the timeout. Either this replica is lagging, or the
@@ -119,12 +121,9 @@ impl Abandoned for ReadError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// This replica is not the leader, and cannot forward the request to one.
-    #[error("this replica is not the leader; {}", leader_hint(*.leader))]
-    NotLeader {
-        /// The current leader, if known.
-        leader: Option<ReplicaId>,
-    },
+    /// No leader is known.
+    #[error("no leader is known; retry after an election")]
+    NoLeader,
     /// No other replica in the cluster is eligible to become leader.
     #[error("no other replica is eligible to become leader; add or promote a voter first")]
     NoOtherCandidate,
@@ -154,13 +153,6 @@ pub enum TransferError {
 impl Abandoned for TransferError {
     fn abandoned() -> Self {
         Self::TimedOut
-    }
-}
-
-fn leader_hint(leader: Option<ReplicaId>) -> String {
-    match leader {
-        Some(id) => format!("send the request to replica {id}"),
-        None => "no leader is known, so retry after an election".into(),
     }
 }
 
@@ -323,14 +315,8 @@ fn describe(error: &ChangeError) -> String {
         }
         ChangeError::StillActive(id) => {
             format!(
-                "replica {id} has responded within the last ten election timeouts; another \
+                "replica {id} is still in contact; another \
                  process may be running with the same id"
-            )
-        }
-        ChangeError::NewerLog(id) => {
-            format!(
-                "replica {id} has newer entries than the leader, and may have the only copy; \
-                 keep its data directory"
             )
         }
         ChangeError::Timing(timing) => ConfigError::Timing(*timing).to_string(),
@@ -356,9 +342,6 @@ pub enum StorageError {
     /// Stored data is missing or corrupt.
     #[error("{0}")]
     Corrupt(Arc<str>),
-    /// The stored data was bootstrapped with different initial members.
-    #[error("{0}")]
-    InitialMembersMismatch(Arc<str>),
     /// Any other failure. The replica stops, because later writes can no longer be trusted to reach
     /// the disk.
     #[error("{0}")]
@@ -397,18 +380,15 @@ pub enum StopReason {
     Requested,
     /// The replica was removed from the cluster.
     #[error(
-        "this replica was removed from the cluster; if the cluster's current membership still \
-         lists this replica, restart it"
+        "this replica was removed from the cluster; to add it again, move its data directory aside"
     )]
     Removed,
-    /// The replica is a witness in the membership but was started with a state machine, or vice
-    /// versa.
+    /// The replica's id now belongs to another data directory.
     #[error(
-        "this replica is a witness in the membership but was started with a state machine, or \
-         vice versa; remove it from the cluster, move its data directory aside, and add it again \
-         with the intended role"
+        "another data directory has replaced this one in the cluster; stop using this directory, \
+         or move it aside to make this host the member again"
     )]
-    RoleMismatch,
+    Replaced,
     /// The leader is missing entries that this replica has committed. Because this replica may have
     /// the only remaining copy of those entries, it keeps its log and refuses to start again.
     #[error(
@@ -422,16 +402,8 @@ pub enum StopReason {
         /// The position at which the leader's log differs.
         at: LogId,
     },
-    /// The replica became leader from an outdated copy of its data directory. Its data is kept,
-    /// because clients may have written to it, and it refuses to start again.
-    #[error(
-        "this replica's data directory is an outdated copy: another leader of its term has a \
-         newer membership; save any data written since it was restored, move the directory \
-         aside, and join the cluster again"
-    )]
-    RolledBack,
-    /// A member lost its data and bootstrapped this cluster, although the original cluster
-    /// still exists. Its data is kept, because clients may have written to it.
+    /// A sole initial member lost its data and bootstrapped this cluster, although the original
+    /// one still exists. Its data is kept, because clients may have written to it.
     #[error(
         "this cluster was bootstrapped after a loss of data, but replica {peer} belongs to an \
          older cluster with the same settings that is still running; save any data written \
@@ -441,13 +413,6 @@ pub enum StopReason {
         /// A member of the original cluster.
         peer: ReplicaId,
     },
-    /// The replica started empty while its peers were down, and they have since turned out to
-    /// belong to a cluster with another id. Self-healing restarts the replica for that cluster.
-    #[error(
-        "this replica started empty while its peers were down, and they belong to a cluster with \
-         another id; move the data directory aside and restart"
-    )]
-    WrongCluster,
     /// Reading or writing the log or a snapshot failed.
     #[error("storage failed: {0}")]
     Storage(Arc<str>),
@@ -502,12 +467,6 @@ impl StopReason {
     /// Returns `true` unless the replica was stopped on request or removed from the cluster.
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Requested | Self::Removed)
-    }
-}
-
-impl Abandoned for std::io::Error {
-    fn abandoned() -> Self {
-        Self::other("the request was dropped without a response")
     }
 }
 

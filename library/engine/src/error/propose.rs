@@ -18,8 +18,8 @@ pub enum ProposeError {
     /// command was not applied; retry when a majority is up.
     #[error("no leader was found in time; nothing was proposed; retry when a majority is up")]
     NoLeader,
-    /// No leader was found before the timeout, and a peer rejected the connection from this
-    /// replica. Nothing was proposed.
+    /// No leader was found before the timeout, and a peer rejected this replica or its connection.
+    /// Nothing was proposed.
     #[error("no leader was found in time, and {0}; nothing was proposed")]
     Rejected(Rejected),
     /// The replica is overloaded. Nothing was proposed; retry with backoff.

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use littleraft_core::{ConfigError, LogId, ReplicaId};
 use thiserror::Error;
 
-use super::{CORRUPTION_HINT, StopReason, StorageError};
+use super::{CORRUPTION_HINT, JoinRejection, StopReason, StorageError};
 
 /// An error returned when a replica fails to start.
 ///
@@ -64,26 +64,37 @@ pub enum StartError {
         /// The id of this replica.
         id: ReplicaId,
     },
-    /// No member of the cluster responded to the join request.
-    #[error(
-        "no member responded to the join request: {0}; specify the peer address of a running \
-         member"
-    )]
-    NoClusterToJoin(String),
     /// No address was configured for a joining replica, and the replica is not in the member list.
     #[error("replica {id} has no address; set its host:port with `address`")]
     NoAddress {
         /// The id of this replica.
         id: ReplicaId,
     },
-    /// The cluster rejected the join request.
-    #[error("the replica at {at} rejected the join request: {reason}")]
+    /// The leader has permanently rejected a replica that was started with `join`.
+    #[error("replica {by} rejected the join request: {reason}")]
     NotAccepted {
-        /// The address that the request was sent to.
-        at: String,
-        /// The reason that the cluster reported.
-        reason: String,
+        /// The leader.
+        by: ReplicaId,
+        /// The reason that it reported.
+        reason: JoinRejection,
     },
+    /// The data directory belongs to another replica.
+    #[error(
+        "the data directory belongs to replica {stored}, not to {id}; check the replica's id, and \
+         use a different directory only for a new replica"
+    )]
+    OtherReplica {
+        /// The replica that the directory belongs to.
+        stored: ReplicaId,
+        /// The configured replica.
+        id: ReplicaId,
+    },
+    /// The state has lost its log, and cannot be replaced from another member.
+    #[error(
+        "the state machine has data but no log, so it is a copy or the remains of a lost disk; \
+         import it into a new cluster (`Builder::import`), or move it aside to join an existing one"
+    )]
+    StateWithoutLog,
     /// The Raft configuration is invalid.
     #[error("{0}")]
     Config(ConfigError),
@@ -94,9 +105,6 @@ pub enum StartError {
         /// The position at which the leader's log differs.
         at: LogId,
     },
-    /// During an earlier run, the data directory was found to be an outdated copy.
-    #[error("{}", StopReason::RolledBack)]
-    RolledBack,
     /// The storage cannot be opened or used.
     #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),
@@ -152,8 +160,9 @@ pub enum StartError {
     ForeignState,
     /// A durable state machine contains data that the cluster's log does not account for.
     #[error(
-        "the state machine contains data from outside the cluster; only the first member of a new \
-         cluster can import data (`Builder::import`), so start others with an empty state directory"
+        "the state machine contains data from outside the cluster; only the initial member with the \
+         lowest id can import data (`Builder::import`), and only before its log belongs to a \
+         cluster; start other replicas with an empty state"
     )]
     ExistingState,
     /// A durable state machine needs a data directory, but the replica uses a custom storage and
@@ -170,21 +179,6 @@ pub enum StartError {
         /// The data directory.
         dir: PathBuf,
         /// The member file next to it.
-        member_file: PathBuf,
-    },
-    /// The data directory is empty although it previously belonged to a cluster member, and the
-    /// settings now describe a different member.
-    #[error(
-        "the data directory is empty, but it belonged to member {id} of cluster {cluster:016x}, \
-         which had a different id or address; restore the settings, or delete {} to bootstrap a \
-         new, empty cluster", member_file.display()
-    )]
-    FormerMember {
-        /// The former member.
-        id: ReplicaId,
-        /// Its cluster.
-        cluster: u64,
-        /// The member file that records it.
         member_file: PathBuf,
     },
     /// The member file exists but cannot be read.

@@ -10,7 +10,6 @@ pub use littleraft_core::{Campaign, IgnoreReason, RaftEvent, StepDown, VoteRejec
 use littleraft_core::{LogId, Membership, ReplicaId};
 
 use crate::error::StopReason;
-pub(crate) use text::explain;
 
 /// An event on a replica, including its cause. `Builder::observer` receives every event.
 ///
@@ -151,10 +150,7 @@ impl Observer {
             Event::Sent(..) | Event::Received(..) | Event::Unreachable(_) => {}
             // Followed by a `Stopped` event, which has more detail.
             Event::Raft(
-                RaftEvent::Removed
-                | RaftEvent::ClusterLostEntries(_)
-                | RaftEvent::RolledBack
-                | RaftEvent::WitnessMismatch,
+                RaftEvent::Removed | RaftEvent::ClusterLostEntries(_) | RaftEvent::Replaced,
             ) => {}
             // These events are frequent, because a partitioned replica campaigns repeatedly and its
             // peers reject every vote request.
@@ -173,12 +169,7 @@ impl Observer {
             Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(_) | StepDown::NotAVoter)) => {
                 tracing::info!(%id, "{event}");
             }
-            Event::Raft(
-                RaftEvent::SteppedDown(_)
-                | RaftEvent::Ignored(..)
-                | RaftEvent::StaleIncarnation
-                | RaftEvent::Replaced(_),
-            ) => {
+            Event::Raft(RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..)) => {
                 tracing::warn!(%id, "{event}");
             }
             Event::ApplyStalled { .. }

@@ -79,6 +79,7 @@ fn described(member: &Member) -> String {
     let id = member.id;
     match (member.role, member.next_role) {
         (_, None) => format!("{id} (leaving)"),
+        _ if member.replacement.is_some() => format!("{id} (replacing its data directory)"),
         (Some(Role::Voter), Some(Role::Voter)) => id.to_string(),
         (_, Some(Role::Voter)) => format!("{id} (becoming a voter)"),
         (_, Some(Role::Learner)) => format!("{id} (learner)"),
@@ -136,32 +137,14 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
                 "stepped down: could neither commit nor transfer leadership for five election \
                  timeouts"
             }
-            StepDown::RivalLeader(rival) => {
-                return write!(
-                    f,
-                    "stepped down: {rival} leads the same term, so a member was restored from an \
-                     old copy; the states may have diverged, so keep all data directories"
-                );
-            }
             StepDown::NotAVoter => "stepped down: no longer a voter",
             other => return write!(f, "stepped down: {other:?}"),
         }),
         RaftEvent::Removed => f.write_str("was removed from the cluster"),
-        RaftEvent::Replaced(version) => write!(
-            f,
-            "the membership (version {version}) records a different data directory for this \
-             replica, so the current directory was wiped or replaced; the replica cannot vote or \
-             lead until the cluster has re-admitted it"
-        ),
+        RaftEvent::Replaced => f.write_str("was replaced by another data directory"),
         RaftEvent::ClusterLostEntries(at) => write!(
             f,
             "the leader's log conflicts with the committed entry at {at}"
-        ),
-        RaftEvent::RolledBack => f.write_str("the data directory is an outdated copy"),
-        RaftEvent::StaleIncarnation => f.write_str(
-            "peers have seen a later incarnation of this replica: either the clock went \
-             backwards, or a second process is running with a copy of the data directory and must \
-             be stopped",
         ),
         RaftEvent::FollowerMatched(member) => {
             write!(f, "the log of replica {member} matches the leader's")
@@ -171,14 +154,6 @@ fn raft(event: &RaftEvent, f: &mut Formatter<'_>) -> fmt::Result {
             "replica {member} has lost entries up to {at} that it had acknowledged: its data \
              directory was restored from an older copy, or its disk loses synced writes; the \
              leader is resending the entries, but you should replace this member"
-        ),
-        RaftEvent::WitnessMismatch => f.write_str(
-            "this replica is a witness in the membership but was started as a full \
-                 replica, or vice versa",
-        ),
-        RaftEvent::Duplicate(peer) => write!(
-            f,
-            "this cluster is a duplicate of the one that replica {peer} belongs to"
         ),
         RaftEvent::Ignored(from, reason) => {
             write!(
@@ -208,45 +183,15 @@ fn vote_rejected(
         }
         VoteRejection::StaleTerm => f.write_str("the candidate's term is stale"),
         VoteRejection::Voted(other) => write!(f, "already voted for {other}"),
-        VoteRejection::MayNotVote => f.write_str(
-            "this replica cannot vote while its id may be registered with another data \
-                 directory",
-        ),
         other => write!(f, "{other:?}"),
     }
 }
 
 /// Returns the reason why a replica's messages are ignored, followed by a hint.
-pub(crate) fn explain(reason: IgnoreReason) -> &'static str {
+fn explain(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::RecipientMismatch => {
-            "its messages are addressed to a different replica or cluster; check the members' \
-             addresses"
-        }
-        IgnoreReason::InstanceMismatch => {
-            "it belongs to a different cluster with the same settings, which was bootstrapped \
-             after members lost their data; keep all data directories, and decide which cluster \
-             to keep"
-        }
-        IgnoreReason::SenderDirectoryId => {
-            "its data directory is not the one recorded in the membership; a replica with an \
-             empty directory is re-admitted automatically unless self-healing is off; otherwise \
-             remove the sender from the cluster, move its directory aside and add it as a new \
-             member"
-        }
-        IgnoreReason::RecipientDirectoryId => {
-            "it has recorded another data directory for this replica; a replica with an empty \
-             directory is re-admitted automatically unless self-healing is off; otherwise remove \
-             this replica from the cluster, move its directory aside and add it as a new member; \
-             if most members were wiped, the sender may have the only copy of the data: stop all \
-             members, and recover the cluster from its directory"
-        }
-        IgnoreReason::StaleIncarnation => {
-            "its messages are from an earlier incarnation, or a second process is running with a \
-             copy of its data directory and must be stopped"
-        }
-        IgnoreReason::RolledBack => {
-            "it leads the same term from an outdated copy of its data directory, and must stop"
+            "its messages are addressed to another cluster or replica; check the members' addresses"
         }
         IgnoreReason::DistantTerm => {
             "its term is at least a million ahead, so this replica raises its own term in bounded \

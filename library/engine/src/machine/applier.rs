@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use littleraft_core::{
-    Apply, Entry as LogEntry, Input, LeaderQuery, LogId, ReplicaId, SnapshotMeta,
+    Apply, Entry as LogEntry, Input, LeaderQuery, LogId, MemberId, SnapshotMeta,
 };
 
 use crate::callback::read_only;
@@ -160,7 +160,7 @@ pub struct Applied {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceRequest {
     /// The follower.
-    pub to: ReplicaId,
+    pub to: MemberId,
     /// The id to assign if a new snapshot has to be created.
     pub number: u64,
     /// The minimum index that the snapshot must cover.
@@ -186,7 +186,7 @@ pub enum SnapshotJob<V> {
     /// Save a snapshot to storage.
     Save(SnapshotMeta, FullSnapshot<V>),
     /// Stream a snapshot to a follower.
-    Serve(ReplicaId, io::Result<Source<V>>),
+    Serve(MemberId, io::Result<Source<V>>),
 }
 
 impl<M: RawStateMachine> Applier<M> {
@@ -286,7 +286,10 @@ impl<M: RawStateMachine> Applier<M> {
                 let source = self.source(wanted);
                 // These are the only snapshots that a durable state machine takes.
                 if self.state.is_durable() {
-                    let text = format!("cannot create a snapshot for {}; see the log", wanted.to);
+                    let text = format!(
+                        "cannot create a snapshot for {}; see the log",
+                        wanted.to.replica
+                    );
                     self.snapshot_error = source.is_err().then(|| text.into());
                 }
                 done.job = Some(SnapshotJob::Serve(wanted.to, source));
@@ -564,7 +567,7 @@ impl<M: RawStateMachine> Applier<M> {
                 }
             }
         }
-        let view = self.take_view(|| self.state.snapshot_for(wanted.to))?;
+        let view = self.take_view(|| self.state.snapshot_for(wanted.to.replica))?;
         Ok(Source::made(self.state.base(), wanted.number, view))
     }
 

@@ -333,8 +333,7 @@ impl<M: RawStateMachine> Replicated<M> {
         match command.map_err(|_| unreadable("session command", position))? {
             SessionCommand::Register => {
                 // The index alone would collide with the sessions of a rebuilt cluster.
-                let instance = self.at.membership.instance;
-                let id = position.index ^ instance.map_or(0, |instance| instance.random);
+                let id = position.index ^ self.at.membership.cluster;
                 self.sessions
                     .register(id, position.index, self.max_sessions);
                 Ok(Ok(Outcome::Session(id)))

@@ -138,9 +138,7 @@ impl<R: Send + 'static> Proposals<R> {
         };
         // A new member may receive snapshots, which would hide the outcome of a command, until its
         // log reaches the entry that added it.
-        let id = raft.config().id;
-        let is_new = raft.leader() != Some(id) && raft.membership().member(id).is_none();
-        if raft.leader().is_none() || is_new || !last.is_none_or(may_follow) {
+        if raft.leader().is_none() || raft.lacks_entries() || !last.is_none_or(may_follow) {
             None
         } else if self.has_sendable() {
             Some(self.retry_at)
@@ -323,11 +321,6 @@ impl<R: Send + 'static> Proposals<R> {
     /// Fails all proposals, because the replica is stopping.
     pub fn stop(&mut self, error: &ProposeError, ended: &mut Completions) {
         self.fail_sent(.., ProposeError::Unknown(UnknownCause::Stopped), ended);
-        self.fail_unsent(error, ended);
-    }
-
-    /// Fails the commands that have not been sent to a leader.
-    pub fn fail_unsent(&mut self, error: &ProposeError, ended: &mut Completions) {
         for submission in std::mem::take(&mut self.unsent) {
             self.fail(submission, error.clone(), ended);
         }

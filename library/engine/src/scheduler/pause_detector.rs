@@ -34,7 +34,6 @@ impl PauseDetector {
 mod tests {
     use std::time::Duration;
 
-    use littleraft_core::ReplicaId;
     use littleraft_core::message::Body;
 
     use super::*;
@@ -57,7 +56,7 @@ mod tests {
         };
         let inputs = [EngineInput::message(heartbeat().into())];
         scheduler.step(&mut engine, due, inputs);
-        assert_eq!(engine.raft().leader(), Some(ReplicaId(2)));
+        assert_eq!(engine.raft().leader(), Some(heartbeat().from));
         let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
         assert!(!asks, "a follower with a leader should not request votes");

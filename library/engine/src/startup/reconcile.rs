@@ -2,7 +2,7 @@
 
 use std::io;
 
-use littleraft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
+use littleraft_core::{Entry, LogId, Membership, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
 use crate::machine::sessions::{Sessions, library_state};
@@ -50,6 +50,8 @@ pub fn recover<M: RawStateMachine>(
     let own = persisted_meta(machine, &restored.base)?;
     let (at, sessions) = if snapshot_needed(machine, &own.0, opened) {
         restore_newest(machine, opened, files)?.unwrap_or(own)
+    } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
+        return Err(StartError::ExistingState);
     } else {
         own
     };
@@ -71,7 +73,7 @@ pub fn recover<M: RawStateMachine>(
         check_no_entries_lost(&at, opened)?;
         reset = Some(reset_log(&mut restored, &at));
     }
-    let applied = stored_index(machine, &restored, &opened.identity)?.max(at.position.index);
+    let applied = stored_index(machine, &restored)?.max(at.position.index);
     restored.hard_state.committed = restored.hard_state.committed.max(applied);
     Ok(Reconciled {
         restored,
@@ -81,20 +83,24 @@ pub fn recover<M: RawStateMachine>(
     })
 }
 
+/// Returns whether a durable state machine has data, although it has never been committed.
+///
+/// # Errors
+///
+/// Fails if the state machine fails.
+pub fn has_unreplicated_data<M: RawStateMachine>(machine: &M) -> Result<bool, StartError> {
+    if M::Kind::last_persisted(machine).is_some_and(|(position, _)| position.index > 0) {
+        return Ok(false);
+    }
+    let is_empty = M::Kind::is_empty(machine).map_err(|error| StartError::Machine(error.into()))?;
+    Ok(!is_empty || M::Kind::applied_index(machine) > Some(0))
+}
+
 /// Returns the index in this log up to which the state machine has stored commands by itself.
 ///
 /// Commands up to that index are not applied again, so an index from another log would drop them.
-/// The exception is a replica that has lost its log, because it receives the same entries again.
-fn stored_index<M: RawStateMachine>(
-    machine: &M,
-    log: &Restored,
-    identity: &Identity,
-) -> Result<u64, StartError> {
-    let members = newest_membership(log);
-    let own = members.member(identity.replica);
-    let is_bound = own.is_some_and(|own| own.directory_id == Some(identity.directory_id));
+fn stored_index<M: RawStateMachine>(machine: &M, log: &Restored) -> Result<u64, StartError> {
     match M::Kind::applied_index(machine).unwrap_or(0) {
-        _ if members.instance.is_some() && !is_bound => Ok(0),
         index if index <= log.last => Ok(index),
         _ if log.last == 0 => Err(StartError::ExistingState),
         index => {
@@ -110,31 +116,13 @@ fn stored_index<M: RawStateMachine>(
 
 /// Checks that the state at `at` belongs to the same cluster as the log.
 fn check_same_cluster(at: &SnapshotMeta, opened: &Opened) -> Result<(), StartError> {
-    let is_snapshot = opened
-        .snapshots
-        .last()
-        .is_some_and(|snapshot| snapshot.position == at.position);
-    if at.position.index == 0 || is_snapshot {
-        return Ok(());
-    }
-    let (instance, log) = (at.membership.instance, &opened.restored);
-    let is_same = if log.last == 0 {
-        // The instance id is compared with the peers' as soon as the replica runs.
-        instance.is_some_and(|instance| instance.cluster == opened.identity.cluster)
-    } else {
-        // After a quorum-loss recovery, the log has more than one instance id.
-        let entries = log.memberships.iter().filter_map(Entry::membership);
-        let mut instances = entries.map(|membership| membership.instance);
-        // Only a restored state has no instance id, and the log of a restored cluster has a base.
-        let may_match_base = instance.is_some()
-            || log.base.position.index > 0
-            || log
-                .memberships
-                .iter()
-                .all(|entry| entry.position.index > at.position.index);
-        may_match_base && instance == log.base.membership.instance
-            || instances.any(|other| other == instance)
-    };
+    // After a quorum-loss recovery, the log has more than one cluster id.
+    let (log, cluster) = (&opened.restored, at.membership.cluster);
+    let mut memberships = log.memberships.iter().filter_map(Entry::membership);
+    let is_same = cluster == opened.identity.cluster
+        || cluster == log.base.membership.cluster
+        || memberships.any(|membership| membership.cluster == cluster)
+        || opened.snapshots.last() == Some(at);
     is_same.then_some(()).ok_or(StartError::ForeignState)
 }
 
@@ -142,18 +130,14 @@ fn check_same_cluster(at: &SnapshotMeta, opened: &Opened) -> Result<(), StartErr
 /// applied entry.
 ///
 /// A replica applies an entry only after syncing it to its own log, so this situation is valid only
-/// if the state came from a snapshot or from the replica's previous log. Otherwise, the log has
+/// if the state came from a snapshot. Otherwise, the log has
 /// lost that entry, and possibly later entries and a vote as well, so the replica must not vote.
 fn check_no_entries_lost(at: &SnapshotMeta, opened: &Opened) -> Result<(), StorageError> {
-    let (identity, log) = (&opened.identity, &opened.restored);
+    let log = &opened.restored;
     let newest_snapshot = opened.snapshots.last();
     let from_snapshot =
         newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
-    let own = at.membership.member(identity.replica);
-    let names_this_log =
-        own.is_some_and(|member| member.directory_id == Some(identity.directory_id));
-    let from_previous_log = log.last == 0 && !names_this_log;
-    if from_snapshot || from_previous_log {
+    if from_snapshot {
         return Ok(());
     }
     let text = format!(

@@ -14,9 +14,8 @@ use crate::machine::applier::{Applier, ApplierConfig};
 use crate::machine::replicated::Replicated;
 use crate::raw::{Kind, RawStateMachine};
 use crate::snapshots::files::FileWorker;
-use crate::startup::import::import;
+use crate::startup::open_log::OpenLog;
 use crate::startup::reconcile::{Reconciled, newest_membership, recover};
-use crate::startup::validate;
 use crate::storage::{Opened, SnapshotFiles, Storage};
 
 /// A starting replica whose storage is open and whose state machine has been restored.
@@ -40,49 +39,18 @@ pub struct Workers<M: RawStateMachine> {
 }
 
 impl StartingReplica {
-    /// Opens the storage and restores `machine` to the stored state. The incarnation number is
-    /// derived from `now`.
+    /// Restores `machine` to the state in a log that belongs to a cluster.
     ///
     /// # Errors
     ///
     /// Fails if the storage, a snapshot or the state machine fails, or if they are inconsistent
-    /// with each other or with `bootstrap`.
-    pub fn open<M: RawStateMachine>(
-        storage: Box<dyn Storage>,
-        bootstrap: &Identity,
-        machine: &mut M,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        Self::open_with(storage, bootstrap, machine, now, None)
-    }
-
-    /// Like [`open`](Self::open). If `import_token` is set, a sole initial member without a log
-    /// keeps the state of `machine`, and starts a cluster with that token hash.
-    ///
-    /// # Errors
-    ///
-    /// See [`open`](Self::open).
-    pub fn open_with<M: RawStateMachine>(
-        mut storage: Box<dyn Storage>,
-        bootstrap: &Identity,
-        machine: &mut M,
-        now: Now,
-        import_token: Option<u64>,
-    ) -> Result<Self, StartError> {
-        let mut opened = storage.open(bootstrap)?;
-        validate::complete(&mut opened);
-        validate::check(&opened, bootstrap.replica)?;
+    /// with each other.
+    pub fn restore<M: RawStateMachine>(log: OpenLog, machine: &mut M) -> Result<Self, StartError> {
+        let OpenLog {
+            mut storage,
+            opened,
+        } = log;
         check_role::<M>(&opened)?;
-        opened.identity.next_incarnation(now.wall);
-        if let Some(at) = opened.restored.hard_state.diverged_at {
-            return Err(StartError::ClusterLostEntries { at });
-        }
-        if opened.restored.hard_state.is_rolled_back {
-            return Err(StartError::RolledBack);
-        }
-        if let Some(token_hash) = import_token {
-            import(machine, &mut *storage, &mut opened, token_hash, now)?;
-        }
         let snapshots = storage.snapshots();
         let mut recovery = recover(machine, &opened, &*snapshots)?;
         if let Some(reset) = recovery.reset.take() {
@@ -101,7 +69,7 @@ impl StartingReplica {
         &self.opened.identity
     }
 
-    /// Builds the components. `machine` must be the one that was passed to [`open`](Self::open).
+    /// Builds the components. `machine` must be the one that was passed to [`restore`](Self::restore).
     ///
     /// # Errors
     ///
@@ -148,7 +116,7 @@ fn check_role<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
     let members = newest_membership(&opened.restored);
     // While a replica catches up, its membership may still list a former replica with the same id.
     let own = members.member(id);
-    let own = own.filter(|member| member.matches_directory(opened.identity.directory_id));
+    let own = own.filter(|_| members.contains(opened.identity.member_id()));
     match own.map(|member| member.witness) {
         Some(true) if !M::Kind::IS_WITNESS => Err(StartError::IsWitness { id }),
         Some(false) if M::Kind::IS_WITNESS => Err(StartError::NotAWitness { id }),

@@ -1,21 +1,15 @@
 //! Completes and validates the state that a storage has restored. Without these checks, a storage
 //! that omits a field would later cause a panic or a log reset.
 
-use littleraft_core::{Entry, EntryKind, LogId, Membership, ReplicaId, Restored};
+use littleraft_core::{Entry, EntryKind, LogId, Restored};
 
 use crate::error::StartError;
 use crate::storage::Opened;
 
-/// Fills in the derivable fields: the initial membership and, if the tail is the whole log, its
-/// terms and membership entries.
+/// Fills in the derivable fields: if the tail is the whole log, its terms and membership entries.
 pub(crate) fn complete(opened: &mut Opened) {
-    let Opened {
-        identity, restored, ..
-    } = opened;
-    let base = &mut restored.base;
-    if base.position.index == 0 && base.membership.members.is_empty() {
-        base.membership = Membership::initial(identity.initial_members.iter().cloned());
-    }
+    let restored = &mut opened.restored;
+    let base = &restored.base;
     let begin = base.position.index + 1;
     if restored.last == 0 {
         let newest = restored.tail.last().map(|entry| entry.position.index);
@@ -39,31 +33,21 @@ pub(crate) fn complete(opened: &mut Opened) {
 /// # Errors
 ///
 /// Returns an error that names an inconsistent field.
-pub(crate) fn check(opened: &Opened, replica: ReplicaId) -> Result<(), StartError> {
+pub(crate) fn check(opened: &Opened) -> Result<(), StartError> {
     let (identity, restored) = (&opened.identity, &opened.restored);
     let (hard_state, base) = (restored.hard_state, &restored.base);
     let (begin, last) = (base.position, restored.last);
     let newest_term = restored.terms.last().map_or(begin.term, |first| first.term);
     let rules = [
         (
-            "identity.replica",
-            identity.replica == replica,
-            "is not this replica",
-        ),
-        (
             "identity.directory_id",
             identity.directory_id != 0,
             "is zero, but must keep its value from the first startup",
         ),
         (
-            "identity.incarnation",
-            identity.incarnation != 0,
-            "is zero, but must increase with each startup",
-        ),
-        (
             "restored.base.membership",
-            begin.index == 0 || !base.membership.members.is_empty(),
-            "has no members",
+            identity.cluster == 0 && begin.index == 0 || !base.membership.members.is_empty(),
+            "has no members, but must be stored even at index 0",
         ),
         (
             "restored.last",

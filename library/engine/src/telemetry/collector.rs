@@ -47,7 +47,7 @@ impl EventCollector {
         let Body::AppendEntriesReply(reply) = &message.body else {
             return;
         };
-        let from = message.from;
+        let from = message.from.replica;
         let is_member = raft.membership().member(from).is_some();
         if raft.state() == State::Leader && is_member {
             let shortest = self.round_trips.add(now.monotonic, from, reply.stamp.sent);
@@ -70,7 +70,11 @@ impl EventCollector {
             self.members_version = membership.version;
             self.events.push(Event::Members(membership.clone()));
         }
-        let stalled = Vec::from_iter(raft.followers().filter(|it| it.is_stalled).map(|it| it.id));
+        let stalled = Vec::from_iter(
+            raft.followers()
+                .filter(|it| it.is_stalled)
+                .map(|it| it.id.replica),
+        );
         let new = stalled.iter().filter(|id| !self.stalled.contains(id));
         self.events.extend(new.copied().map(Event::FollowerStalled));
         self.stalled = stalled;

@@ -39,11 +39,11 @@ mod tests {
         let mut peer_faults = PeerFaults::default();
         let mut should_report =
             |id, reason| peer_faults.should_report(&RaftEvent::Ignored(ReplicaId(id), reason));
-        assert!(should_report(1, IgnoreReason::SenderDirectoryId));
-        assert!(!should_report(1, IgnoreReason::SenderDirectoryId));
+        assert!(should_report(1, IgnoreReason::DistantTerm));
+        assert!(!should_report(1, IgnoreReason::DistantTerm));
         assert!(should_report(1, IgnoreReason::RecipientMismatch));
-        assert!(should_report(2, IgnoreReason::SenderDirectoryId));
-        let news = (0..1_000).filter(|id| should_report(*id, IgnoreReason::StaleIncarnation));
+        assert!(should_report(2, IgnoreReason::DistantTerm));
+        let news = (0..1_000).filter(|id| should_report(*id, IgnoreReason::RecipientMismatch));
         assert!(news.count() < REPORTED_MAX, "reports should be limited");
     }
 }

@@ -9,6 +9,7 @@ use super::journal::Journal;
 use super::node::Node;
 use super::*;
 use crate::error::{MembersError, StartError, TransferError};
+use crate::identity::settings_hash;
 
 /// The default election timeout.
 pub(super) const ELECTION: Duration = Duration::from_millis(400);
@@ -28,6 +29,24 @@ pub(super) fn voter(node: usize) -> Member {
     Member::voter(id(node), id(node).to_string())
 }
 
+/// Returns the first membership of a cluster. Each directory id is `cluster` times the replica id.
+pub(super) fn first_membership(cluster: u64, count: usize) -> SnapshotMeta {
+    let member = |node| Member {
+        directory_id: Some(cluster * id(node).0),
+        ..voter(node)
+    };
+    let members = Vec::from_iter((0..count).map(member));
+    let membership = Membership {
+        cluster,
+        settings_hash: settings_hash(0, &members),
+        ..Membership::initial(members)
+    };
+    SnapshotMeta {
+        membership,
+        ..SnapshotMeta::default()
+    }
+}
+
 /// The initial state machine and the configuration of a node.
 #[derive(Default)]
 pub(super) struct Settings<M> {
@@ -41,7 +60,6 @@ pub(super) struct Cluster<M: RawStateMachine = Journal> {
     /// The settings for nodes that start from now on.
     pub(super) settings: Settings<M>,
     pub(super) elapsed: Duration,
-    initial_members: Vec<Member>,
     is_dropped: Box<dyn Fn(&Message) -> bool>,
 }
 
@@ -59,11 +77,12 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
             nodes: Vec::new(),
             settings: Settings::default(),
             elapsed: Duration::ZERO,
-            initial_members: (0..count).map(voter).collect(),
             is_dropped: Box::new(|_| false),
         };
         adjust(&mut cluster.settings);
         (0..count).for_each(|_| _ = cluster.add_node());
+        let first = first_membership(1, count);
+        (0..count).for_each(|node| cluster.enter(node, &first));
         cluster
     }
 
@@ -78,44 +97,67 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
         (cluster, leader, (leader + 1) % count)
     }
 
-    /// Starts the next node. Unless it is an initial member, it waits to be added.
+    /// Starts the next node, which joins once it has been added.
     pub(super) fn add_node(&mut self) -> usize {
         let node = self.nodes.len();
-        let started = self.start_node(node, id(node).0, MemoryStorage::new());
-        self.nodes.push(started.expect("node should start"));
+        self.nodes.push(self.empty_node(node, id(node).0));
         node
     }
 
     /// Restarts a node from its storage. It does not need to be stopped first.
     pub(super) fn restart(&mut self, node: usize) -> Result<(), StartError> {
-        let storage = self.nodes[node].storage.clone();
-        self.nodes[node] = self.start_node(node, id(node).0, storage)?;
+        self.nodes[node] = self.reopen(&self.nodes[node], &SnapshotMeta::default())?;
         Ok(())
     }
 
-    /// Restarts a node with an empty data directory.
-    pub(super) fn wipe(&mut self, node: usize) {
-        let started = self.start_node(node, 100 + id(node).0, MemoryStorage::new());
-        self.nodes[node] = started.expect("node should start");
+    /// Restarts a node with an empty data directory, and returns the old node.
+    pub(super) fn wipe(&mut self, node: usize, directory_id: u64) -> Node<M> {
+        let empty = self.empty_node(node, directory_id);
+        std::mem::replace(&mut self.nodes[node], empty)
     }
 
-    fn start_node(
-        &self,
-        node: usize,
-        directory_id: u64,
-        storage: MemoryStorage,
-    ) -> Result<Node<M>, StartError> {
-        let mut identity = Identity {
-            cluster: 1,
-            replica: id(node),
-            directory_id,
-            incarnation: 0,
-            initial_members: Vec::new(),
+    /// Makes a joining node enter a cluster.
+    pub(super) fn enter(&mut self, node: usize, admitted: &SnapshotMeta) {
+        let mut member = self
+            .reopen(&self.nodes[node], admitted)
+            .expect("node should start");
+        member.inbox.append(&mut self.nodes[node].inbox);
+        self.nodes[node] = member;
+    }
+
+    fn empty_node(&self, node: usize, directory_id: u64) -> Node<M> {
+        let (id, address) = (MemberId::new(id(node), directory_id), voter(node).address);
+        let (storage, none) = (MemoryStorage::new(), SnapshotMeta::default());
+        let started = Node::start(id, address, storage, &none, &self.settings, self.now());
+        started.expect("node should start")
+    }
+
+    fn reopen(&self, node: &Node<M>, admitted: &SnapshotMeta) -> Result<Node<M>, StartError> {
+        let (address, storage) = (node.address.clone(), node.storage.clone());
+        Node::start(
+            node.id(),
+            address,
+            storage,
+            admitted,
+            &self.settings,
+            self.now(),
+        )
+    }
+
+    /// Takes the next step in the admission of a joining node, in place of the join protocol.
+    fn admit(&mut self, node: usize) {
+        let Some(leader) = self.find_leader() else {
+            return;
         };
-        if node < self.initial_members.len() {
-            identity.initial_members = self.initial_members.clone();
+        let (id, now) = (self.nodes[node].id(), self.now());
+        let engine = &mut self.nodes[leader].engine;
+        let committed = engine.raft().committed_membership();
+        if committed.membership.contains(id) {
+            self.enter(node, &committed);
+        } else if !engine.raft().membership().contains(id) {
+            // A rejected claim is repeated at the next tick.
+            _ = engine.admit(now, Change::Claim(id));
         }
-        Node::start(&identity, storage, &self.settings, self.now())
     }
 
     /// Drops the messages that match `filter`, which replaces the previous filter.
@@ -124,7 +166,9 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
     }
 
     pub(super) fn isolate(&mut self, node: usize) {
-        self.drop_messages(move |message| [message.from, message.to].contains(&id(node)));
+        self.drop_messages(move |message| {
+            [message.from.replica, message.to.replica].contains(&id(node))
+        });
     }
 
     pub(super) fn heal(&mut self) {
@@ -137,7 +181,7 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
 
     /// Returns the running leader with the highest term.
     fn find_leader(&self) -> Option<usize> {
-        let running = (0..self.nodes.len()).filter(|node| self.nodes[*node].stopped.is_none());
+        let running = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_running());
         running
             .filter(|node| self.nodes[*node].raft().state() == State::Leader)
             .max_by_key(|node| self.nodes[*node].raft().term())
@@ -171,9 +215,15 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
             self.elapsed += TICK;
             let now = self.now();
             let sent = Vec::from_iter(self.nodes.iter_mut().flat_map(|node| node.tick(now)));
-            for message in sent.into_iter().filter(|it| !(self.is_dropped)(it)) {
-                if let Some(node) = self.nodes.get_mut(message.to.0 as usize - 1) {
-                    node.inbox.push(EngineInput::message(message.into()));
+            for (address, message) in sent.into_iter().filter(|it| !(self.is_dropped)(&it.1)) {
+                let mut running = self.nodes.iter_mut().filter(|node| node.is_running());
+                if let Some(node) = running.find(|node| node.address == address) {
+                    node.inbox.push(EngineInput::message(message));
+                }
+            }
+            for node in 0..self.nodes.len() {
+                if self.nodes[node].is_joining() {
+                    self.admit(node);
                 }
             }
         }

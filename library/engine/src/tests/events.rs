@@ -45,7 +45,7 @@ fn election_events_report_their_causes() {
 
     // The old leader can now send messages but cannot receive any. It therefore keeps requesting
     // votes from replicas that already have a leader.
-    cluster.drop_messages(move |message| message.to == id(second));
+    cluster.drop_messages(move |message| message.to.replica == id(second));
     let rejection = VoteRejection::HasLeader(Some(id(third)));
     let rejected = RaftEvent::VoteRejected(id(second), rejection);
     await_raft_event(&mut cluster, 3 - second - third, rejected);

@@ -14,8 +14,8 @@ use littleraft_core::message::{
     RequestVoteReply, SnapshotOutcome, Stamp,
 };
 use littleraft_core::{
-    Apply, Codec, Config, Entry, EntryKind, Identity, Input, LogId, Member, Membership, Message,
-    Now, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
+    Apply, Codec, Config, Entry, EntryKind, Identity, Input, LogId, Member, MemberId, Membership,
+    Message, Now, ReplicaId, Restored, SnapshotMeta, State, Timing, Write,
 };
 
 use super::*;
@@ -29,11 +29,11 @@ mod backpressure;
 mod cluster;
 mod digests;
 mod events;
+mod identity;
 mod journal;
 mod member_changes;
 mod node;
 mod proposals;
-mod readmission;
 mod reads;
 mod requests;
 mod sessions;
@@ -42,6 +42,7 @@ mod snapshots;
 mod stall;
 mod stores;
 mod timers;
+mod transfers;
 
 pub(crate) struct Nothing;
 
@@ -87,16 +88,16 @@ pub(crate) fn engine(election: Duration) -> Engine<Nothing> {
 
 /// Returns the configuration and the empty log of one of three voters.
 fn initial_state(id: u64) -> (Config, Restored) {
-    let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+    let initial_members = [(1, "a"), (2, "b"), (3, "c")].map(|(id, address)| Member {
+        directory_id: Some(id),
+        ..Member::voter(id, address)
+    });
     let identity = Identity {
         cluster: 1,
         replica: ReplicaId(id),
         directory_id: id,
-        incarnation: 1,
-        initial_members: initial_members.clone(),
     };
-    let mut config = Config::new(&identity);
-    config.bootstrap_wait = Duration::ZERO;
+    let config = Config::new(&identity, 1 << 32);
     let mut restored = Restored::default();
     restored.base.membership = Membership::initial(initial_members);
     (config, restored)
@@ -452,7 +453,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         }),
         _ => SnapshotRead::Chunk(label.chunk(before, bytes::Bytes::new(), false).into()),
     };
-    engine.step(now, EngineInput::SnapshotRead(ReplicaId(2), reading));
+    engine.step(now, EngineInput::SnapshotRead(heartbeat().from, reading));
     let sent = engine.take_outputs(now).messages;
     let number = sent.iter().find_map(|message| match &message.body {
         Body::InstallSnapshot(chunk) => Some(chunk.number),
@@ -471,7 +472,7 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
     while engine.raft().state() != State::Leader {
         let outputs = engine.take_outputs(now);
         let messages = outputs.messages.into_iter();
-        for vote in messages.filter(|message| message.to == ReplicaId(2)) {
+        for vote in messages.filter(|message| message.to == heartbeat().from) {
             if let Body::RequestVote(RequestVote { number, kind, .. }) = vote.body {
                 let granted = true;
                 let reply = Body::RequestVoteReply(RequestVoteReply {
@@ -653,13 +654,9 @@ fn applied_index_is_published_before_the_response() {
 pub(crate) fn heartbeat() -> Message {
     Message {
         cluster: 1,
-        instance: None,
-        from: ReplicaId(2),
-        to: ReplicaId(1),
-        from_directory_id: 2,
-        bound_in: 0,
-        to_directory_id: None,
-        incarnation: 1,
+        from: MemberId::new(2, 2),
+        to: MemberId::new(1, 1),
+        process: 1,
         term: 1,
         body: Body::AppendEntries(AppendEntries {
             stamp: Stamp::default(),

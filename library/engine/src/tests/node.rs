@@ -15,6 +15,7 @@ const CHUNK_BYTES: usize = 4 << 10;
 
 pub(super) struct Node<M: RawStateMachine> {
     pub(super) engine: Engine<M>,
+    pub(super) address: String,
     pub(super) applier: Applier<M>,
     pub(super) storage: MemoryStorage,
     /// The time that the state machine takes for the entry at an index.
@@ -36,32 +37,42 @@ pub(super) struct Node<M: RawStateMachine> {
     writes: Vec<LogWork>,
     files: FileWorker,
     /// The outgoing snapshots, each with its recipient and the offsets of the requested chunks.
-    sources: Vec<(ReplicaId, Source<M::Snapshot>, Receiver<u64>)>,
+    sources: Vec<(MemberId, Source<M::Snapshot>, Receiver<u64>)>,
 }
 
 impl<M: RawStateMachine + Clone> Node<M> {
+    /// Starts a node. If its storage has no cluster, it enters the one that has `admitted` it.
     pub(super) fn start(
-        identity: &Identity,
+        id: MemberId,
+        address: String,
         storage: MemoryStorage,
+        admitted: &SnapshotMeta,
         settings: &Settings<M>,
         now: Now,
     ) -> Result<Self, StartError> {
+        let new = Identity {
+            cluster: 0,
+            replica: id.replica,
+            directory_id: id.directory_id,
+        };
+        let mut log = OpenLog::open(Box::new(storage.clone()), &new)?;
+        if log.opened.identity.cluster == 0 {
+            log.enter(admitted.membership.cluster, admitted)?;
+        }
         let mut machine = settings.machine.clone();
-        let replica =
-            StartingReplica::open(Box::new(storage.clone()), identity, &mut machine, now)?;
-        let mut config = Config::new(replica.identity());
-        config.bootstrap_wait = Duration::ZERO;
+        let replica = StartingReplica::restore(log, &mut machine)?;
+        let random = crc32c::crc32c(&(id, now.monotonic).to_bytes());
+        let config = Config::new(replica.identity(), u64::from(random) << 32);
         let engine = EngineConfig {
-            random: crc32c::crc32c(
-                &[config.id.0, config.incarnation]
-                    .map(u64::to_le_bytes)
-                    .concat(),
-            ),
+            random,
             ..settings.engine
         };
-        let (engine, workers) = replica.begin(machine, config, engine, settings.applier, now)?;
+        let (mut engine, workers) =
+            replica.begin(machine, config, engine, settings.applier, now)?;
+        engine.configure_addresses(now, &address, &[]);
         Ok(Self {
             engine,
+            address,
             applier: workers.applier,
             storage,
             cost: Box::new(|_| Duration::ZERO),
@@ -81,6 +92,19 @@ impl<M: RawStateMachine + Clone> Node<M> {
         })
     }
 
+    pub(super) fn id(&self) -> MemberId {
+        self.raft().config().id
+    }
+
+    /// Returns whether the node waits to be admitted. Its requests stay in its inbox until then.
+    pub(super) fn is_joining(&self) -> bool {
+        self.raft().config().cluster == 0
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.stopped.is_none() && !self.is_joining()
+    }
+
     /// Stops the node without transferring leadership, and completes its pending requests.
     pub(super) fn stop(&mut self) {
         self.stop_with(StopReason::Requested);
@@ -93,9 +117,9 @@ impl<M: RawStateMachine + Clone> Node<M> {
         self.stopped = Some(reason);
     }
 
-    /// Runs the node for one tick, and returns the messages that it sends.
-    pub(super) fn tick(&mut self, now: Now) -> Vec<Message> {
-        if self.stopped.is_some() {
+    /// Runs the node for one tick, and returns the messages that it sends, with their addresses.
+    pub(super) fn tick(&mut self, now: Now) -> Vec<(String, Box<Message>)> {
+        if !self.is_running() {
             return Vec::new();
         }
         if let Err(reason) = self.apply() {
@@ -122,7 +146,9 @@ impl<M: RawStateMachine + Clone> Node<M> {
         if let Some(reason) = outputs.stop {
             self.stop_with(reason);
         }
-        Vec::from_iter(outputs.messages.into_iter().map(|message| *message))
+        let address =
+            |message: Box<Message>| Some((self.engine.destination(&message)?.into(), message));
+        outputs.messages.into_iter().filter_map(address).collect()
     }
 
     /// Runs each slice of work once its simulated duration has elapsed.

@@ -93,7 +93,6 @@ impl Follower {
         let proposal = littleraft_core::Proposal::new(EntryKind::Noop, 0, "".into());
         self.append(
             &[&Forward {
-                process: 0,
                 number: 0,
                 proposal,
             }],

@@ -22,7 +22,7 @@ fn p39_read_waits_until_local_replica_has_applied() {
 fn p40_read_times_out_if_entries_never_arrive() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.drop_messages(move |message| {
-        message.to == id(follower)
+        message.to.replica == id(follower)
             && matches!(&message.body, Body::AppendEntries(append) if !append.entries.is_empty())
     });
     assert_eq!(cluster.propose(leader, "x"), Ok(1));

@@ -1,15 +1,16 @@
-//! Durable state machines that are imported, or that store each command by themselves.
+//! State machines that are imported.
 
 use std::io;
 
 use bytes::Bytes;
-use littleraft_core::{Identity, LogId, Member, ReplicaId, SnapshotMeta};
+use littleraft_core::{Codec, Identity, LogId, Membership, ReplicaId, SnapshotMeta};
 
-use super::START;
+use super::journal::Journal;
 use crate::encoding::Encoding;
+use crate::error::StartError;
 use crate::memory_storage::MemoryStorage;
 use crate::raw::{Durable, DurableStateMachine, LibraryState, RawStateMachine};
-use crate::{Context, StartingReplica, persisted_meta};
+use crate::{Context, FullSnapshot, OpenLog, Sessions, StartingReplica};
 
 /// Stores only the arguments of the last commit.
 #[derive(Default)]
@@ -45,23 +46,73 @@ impl DurableStateMachine for Store {
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.0.clone()
     }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+}
+
+fn open() -> OpenLog {
+    open_on(MemoryStorage::new())
+}
+
+fn open_on(storage: MemoryStorage) -> OpenLog {
+    let identity = Identity {
+        cluster: 0,
+        replica: ReplicaId(1),
+        directory_id: 1,
+    };
+    OpenLog::open(Box::new(storage), &identity).unwrap()
+}
+
+fn first(cluster: u64) -> SnapshotMeta {
+    let membership = Membership {
+        cluster,
+        ..Membership::default()
+    };
+    SnapshotMeta {
+        membership,
+        ..SnapshotMeta::default()
+    }
+}
+
+fn start(
+    mut log: OpenLog,
+    cluster: u64,
+    machine: &mut impl RawStateMachine,
+) -> Result<(), StartError> {
+    log.enter(cluster, &first(cluster))?;
+    StartingReplica::restore(log, machine).map(drop)
 }
 
 /// Otherwise, the leader could continue the log of a wiped member that has imported other data.
 #[test]
-fn each_import_is_another_instance() {
-    let [first, second] = [1, 2].map(|directory_id| {
-        let identity = Identity {
-            cluster: 1,
-            replica: ReplicaId(1),
-            directory_id,
-            incarnation: 0,
-            initial_members: vec![Member::voter(1, "")],
-        };
-        let (storage, mut store) = (Box::new(MemoryStorage::new()), Store::default());
-        StartingReplica::open_with(storage, &identity, &mut store, START, Some(0)).unwrap();
-        let (imported, _) = persisted_meta(&store, &SnapshotMeta::default()).unwrap();
-        imported.membership.instance
-    });
-    assert_ne!(first, second);
+fn imported_state_belongs_to_one_cluster() {
+    let (mut log, mut store) = (open(), Store::default());
+    let error = start(open(), 1, &mut store).unwrap_err();
+    assert!(matches!(error, StartError::ExistingState), "{error}");
+    log.import(&mut store, &first(1).membership).unwrap();
+    start(log, 1, &mut store).unwrap();
+    let error = start(open(), 2, &mut store).unwrap_err();
+    assert!(matches!(error, StartError::ForeignState), "{error}");
+}
+
+/// The snapshot is the only copy of an in-memory state, and the import deletes it.
+#[test]
+fn import_restores_a_snapshot_that_has_lost_its_log() {
+    let storage = MemoryStorage::new();
+    let base = SnapshotMeta {
+        position: LogId::new(5, 2),
+        ..first(1)
+    };
+    let sessions = Sessions::default().to_bytes();
+    let view = rmp_serde::to_vec(&["saved"]).unwrap();
+    crate::storage::save(&storage, &base, &mut FullSnapshot { sessions, view }).unwrap();
+    let mut log = open_on(storage);
+    log.import(&mut Journal::default(), &first(2).membership)
+        .unwrap();
+    assert_eq!(log.last(), LogId::new(6, 1));
+    let mut restarted = Journal::default();
+    start(log, 2, &mut restarted).unwrap();
+    assert_eq!(restarted.commands, ["saved"]);
 }

@@ -8,18 +8,18 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_engine::error::{StartError, StopReason};
+use littleraft_engine::error::{JoinError, StartError, StopReason};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_node::{Corruption, Node, RepairError, Step};
 
 use super::host::{Factory, RealHost};
 use super::{Builder, max_command_bytes};
-use crate::client::RemotePeers;
 use crate::replica::Replica;
 use crate::runtime::panicked;
-use crate::transport::{Inbox, Requester};
+use crate::transport::Inbox;
 
-/// The interval at which the reason for a wait is logged.
+/// When the reason for a wait is first logged, and the interval at which that is repeated.
+const LOG_DELAY: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Driver<M: RawStateMachine> {
@@ -42,27 +42,24 @@ impl<M: RawStateMachine> Driver<M> {
             .spawn(move || receiver.recv().map(Self::run))
             .map_err(|error| StartError::Thread(error.into()))?;
 
-        let (mut cluster, has_hosts) = (settings.transport()?, settings.cluster.take().is_none());
+        let (mut cluster, rules) = (settings.transport()?, settings.rules());
+        settings.cluster = None;
         let max_message_bytes = cluster.max_message_bytes();
         let runtime = settings.create_runtime(max_message_bytes);
-        let replica = Replica::new(
-            runtime.clone(),
-            max_command_bytes(max_message_bytes),
-            has_hosts,
-        );
-        replica.serve_requests(crate::serving::answer);
-        let bootstrap = settings.plan_bootstrap();
+        let inbox = Inbox::new(&settings.own_address(), runtime.clone());
+        let max_command_bytes = max_command_bytes(max_message_bytes);
+        let replica = Replica::new(runtime.clone(), max_command_bytes, inbox.clone(), rules);
         Arc::get_mut(&mut cluster)
             .expect("transport should not be shared before it starts")
-            .start(Inbox::new(&bootstrap.settings.address, runtime.clone()))
+            .start(inbox)
             .map_err(|error| StartError::Cluster(error.into()))?;
-        runtime.use_transport(&cluster);
-        let node = Node::new(bootstrap, settings.repairer.clone(), runtime.status.clone());
+        let node = Node::new(
+            settings.node_settings(),
+            settings.plan_repairs(),
+            runtime.status.clone(),
+        );
         let host = RealHost {
-            peers: RemotePeers(Requester {
-                cluster,
-                cancellation: settings.stopping.clone(),
-            }),
+            cluster,
             settings,
             factory,
             runtime,
@@ -82,12 +79,11 @@ impl<M: RawStateMachine> Driver<M> {
     }
 
     fn start_locally(&mut self) -> Result<(), StartError> {
+        let has_check = self.host.settings.bootstrap_check.is_some();
         while self.node.running().is_none() && self.log_at.is_none() {
-            if self.node.idle().is_some() {
-                self.host.runtime.become_idle();
-            }
-            if self.node.needs_peers() {
-                return self.host.settings.check_data_dir();
+            // The application's check may block.
+            if has_check && self.node.deadline().is_some() {
+                break;
             }
             self.step()?;
         }
@@ -104,9 +100,11 @@ impl<M: RawStateMachine> Driver<M> {
                 Err(panic) => break StartError::Stopped(panicked(&*panic)),
             }
         };
+        // Dropping the node fails the waiting requests, whose callers may then read the status.
+        runtime.status.stopped(stop_reason(&error));
         // The factory and a custom transport are user code, which may panic when it is dropped.
         drop(catch_unwind(AssertUnwindSafe(|| drop(self))));
-        runtime.finish(stop_reason(&error));
+        runtime.finish();
         // A removal is not a failure, whether or not the member had to run to learn of it.
         let is_removed = matches!(error, StartError::Stopped(StopReason::Removed));
         runtime
@@ -122,30 +120,22 @@ impl<M: RawStateMachine> Driver<M> {
                 self.host.before_repair();
             }
         }
-        self.check_stop()?;
-        if let Some(machine) = self.node.idle() {
-            if self.host.accept_invitation(machine)? {
-                self.node.configure(self.host.settings.plan_bootstrap());
-            }
-            return Ok(());
+        let inputs = self.host.runtime.wait_while_joining(&self.node);
+        // A joining node takes the inputs in any case, so that it fails the requests among them.
+        if inputs.is_empty() {
+            self.check_stop()?;
         }
-        match self.node.step(&mut self.host) {
+        match self.node.step(&mut self.host, inputs) {
             Step::Started => {
                 self.log_at = None;
                 self.host.runtime.started.set(Ok(()));
             }
-            // A stop interrupts requests, so the outcome of the step is meaningless.
-            _ if self.host.settings.stopping.is_cancelled() => return self.check_stop(),
             Step::FoundCorruption => self.host.before_repair(),
             Step::Continue | Step::Repaired => {}
-            Step::Blocked(reason) => {
-                self.host.runtime.become_idle();
-                self.log_wait(format!(
-                    "this member has no data, and is waiting for a member that has; it does not \
-                     bootstrap a new cluster, because {reason}"
-                ));
+            Step::Waiting(reason) => {
+                self.check_stop()?;
+                self.report_wait(&reason);
             }
-            Step::Waiting(reason, delay) => self.wait(reason, delay),
             Step::Abandoned(why, error) => return Err(self.abandon(why, error)),
             Step::Failed(error) => return Err(error),
         }
@@ -159,19 +149,17 @@ impl<M: RawStateMachine> Driver<M> {
         Ok(())
     }
 
-    /// Logs why the repair is waiting, and sleeps until its next attempt.
-    fn wait(&mut self, reason: String, delay: Duration) {
-        self.host.runtime.reject_queued();
-        self.log_wait(RepairError::Waiting(reason).to_string());
-        self.host.runtime.started.set(Ok(()));
-        self.host.settings.stopping.wait(delay);
-    }
-
-    fn log_wait(&mut self, warning: String) {
-        let now = Instant::now();
-        if self.log_at.is_none_or(|at| now >= at) {
-            self.host.runtime.warn(warning);
+    /// Logs why the replica has not entered its cluster, unless that takes only a moment. A repair
+    /// that takes longer counts as started, so that the application can serve its status.
+    fn report_wait(&mut self, reason: &JoinError) {
+        let (runtime, now) = (&self.host.runtime, Instant::now());
+        runtime.route_to_expected_members();
+        if now >= *self.log_at.get_or_insert(now + LOG_DELAY) && *reason != JoinError::Idle {
             self.log_at = Some(now + LOG_INTERVAL);
+            runtime.warn_while_joining(reason);
+            if self.node.corruption().is_some() {
+                runtime.started.set(Ok(()));
+            }
         }
     }
 

@@ -1,23 +1,18 @@
-//! The real disk, clock and peers of a [`Node`](littleraft_node::Node).
+//! The real disk, clock and transport of a [`Node`](littleraft_node::Node).
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use littleraft_core::{Config, Now};
-use littleraft_engine::error::{StartError, StopReason, StorageError};
+use littleraft_core::{Config, Message, Now};
+use littleraft_engine::error::{StartError, StorageError};
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
-use littleraft_node::{
-    Bootstrap, Host, MemberFileWriter, PeerReply, Peers, Settings, WalStorage, clock, random,
-};
+use littleraft_node::{Host, MemberFileWriter, Settings, WalStorage, clock, random};
 
 use super::Builder;
-use crate::client::request::JoinRequest;
-use crate::client::{RemotePeers, join};
 use crate::runtime::{Background, Runtime};
+use crate::transport::Cluster;
 
 /// Witnesses use small segments, because they store little data and may have small disks.
 const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
@@ -29,7 +24,7 @@ pub(super) struct RealHost<M: RawStateMachine> {
     pub(super) settings: Builder<M>,
     pub(super) factory: Factory<M>,
     /// The started transport.
-    pub(super) peers: RemotePeers,
+    pub(super) cluster: Arc<dyn Cluster>,
     pub(super) runtime: Arc<Runtime<M>>,
     /// The background work of an engine that has started, until the Raft thread runs it.
     pub(super) background: Option<Background<M>>,
@@ -45,19 +40,7 @@ impl<M: RawStateMachine> RealHost<M> {
 
 impl<M: RawStateMachine> Host<M> for RealHost<M> {
     fn create_machine(&mut self) -> Result<M, StorageError> {
-        if self.settings.owns_state_dir {
-            self.settings.prepare_state_dir()?;
-        }
         (self.factory)(&self.settings.chosen_state_dir())
-    }
-
-    fn has_existing_state(&self) -> bool {
-        self.settings.has_existing_state
-    }
-
-    fn listen(&self, time: Duration) -> Vec<String> {
-        self.settings.stopping.wait(time);
-        self.runtime.invitations(Duration::ZERO).sources
     }
 
     fn storage(&mut self) -> Box<dyn Storage> {
@@ -72,41 +55,8 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         })
     }
 
-    fn probe(
-        &self,
-        addresses: &BTreeSet<String>,
-        timeout: Duration,
-    ) -> Result<Vec<PeerReply>, StartError> {
-        let replies = self.peers.probe(addresses, timeout);
-        if self.settings.stopping.is_cancelled() {
-            return Err(StartError::Stopped(StopReason::Requested));
-        }
-        Ok(replies)
-    }
-
-    fn join(&self) -> Result<u64, StartError> {
-        let (options, bootstrap) = (&self.settings.bootstrap, self.settings.plan_bootstrap());
-        let request = match (options.wait_to_be_added, options.cluster_id) {
-            (true, Some(cluster_id)) => return Ok(cluster_id),
-            (true, None) => None,
-            (false, cluster) => Some(JoinRequest {
-                cluster,
-                token_hash: bootstrap.token_hash(),
-                id: bootstrap.settings.id,
-                address: bootstrap.settings.address,
-                witness: M::Kind::IS_WITNESS,
-            }),
-        };
-        join(
-            &self.peers.0,
-            &bootstrap.addresses,
-            request.as_ref(),
-            options.join_timeout,
-        )
-    }
-
-    fn peers(&self) -> impl Peers {
-        self.peers.clone()
+    fn send(&mut self, address: &str, message: Box<Message>) {
+        self.runtime.send(&self.cluster, address, message);
     }
 
     fn create_engine(
@@ -122,7 +72,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
             .options
             .configure(is_durable, &mut config, &mut engine, &mut applier);
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
-        let max_message_bytes = self.peers.0.cluster.max_message_bytes() / 2;
+        let max_message_bytes = self.cluster.max_message_bytes() / 2;
         config.max_message_bytes = config.max_message_bytes.min(max_message_bytes);
         let (engine, workers) = replica.begin(machine, config, engine, applier, self.now())?;
         self.runtime.open();
@@ -134,17 +84,14 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         workers: Workers<M>,
         member_file: Option<MemberFileWriter>,
     ) -> Result<(), StartError> {
-        let (settings, peers) = (&self.settings, self.peers.clone());
-        let started = self.runtime.start(
-            workers,
-            peers,
-            member_file.map(|it| (it, settings.plan_bootstrap())),
-        );
+        let started = self
+            .runtime
+            .start(workers, self.cluster.clone(), member_file);
         self.background = Some(started.map_err(|error| StartError::Thread(error.into()))?);
         Ok(())
     }
 
-    fn new_directory_id(&self) -> u64 {
+    fn random(&mut self) -> u64 {
         random()
     }
 
@@ -154,32 +101,18 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
 }
 
 impl<M: RawStateMachine> Builder<M> {
-    pub(super) fn plan_bootstrap(&self) -> Bootstrap {
-        let own = self.members.iter().find(|member| member.id == self.id);
-        let address = self.address.as_ref().or(own.map(|own| &own.address));
-        let mut addresses = self.join_at.clone();
-        for member in &self.members {
-            if member.id != self.id && !addresses.contains(&member.address) {
-                addresses.push(member.address.clone());
-            }
-        }
-        Bootstrap {
-            settings: Settings {
-                id: self.id,
-                address: address.cloned().unwrap_or_default(),
-                token: self.bootstrap.token.clone(),
-                initial_members: (!self.joins).then(|| self.members.clone()),
-            },
+    pub(super) fn node_settings(&self) -> Settings {
+        Settings {
+            id: self.id,
+            address: self.own_address(),
+            token: self.bootstrap.token.clone(),
+            mode: self.mode,
             members: self.members.clone(),
-            wait_for_members: self.bootstrap.wait_for_members,
-            is_idle: self.is_idle,
+            join_at: self.join_at.clone(),
+            cluster: self.bootstrap.cluster_id,
             imports: self.imports,
-            advertised: self.address.clone(),
-            addresses,
-            is_self_healing: self.repair_options.enabled,
-            waits_for_all: self.bootstrap.wait_for_all,
             check: self.bootstrap_check.clone(),
-            foreign_peers: self.foreign_peers.clone(),
+            timeout: self.options.timeout,
         }
     }
 }

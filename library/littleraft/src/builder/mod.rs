@@ -1,14 +1,11 @@
 //! Configures and starts a replica.
 //!
-//! `checks.rs` validates the settings, `host.rs` turns them into the resources of a node, and
-//! `driver.rs` runs that node.
+//! `host.rs` turns the settings into the resources of a node, and `driver.rs` runs that node.
 
-mod checks;
 mod driver;
 mod host;
 mod idle;
 mod repair;
-mod state_dir;
 
 use std::io;
 use std::marker::PhantomData;
@@ -20,17 +17,17 @@ use littleraft_core::{Member, Message, ReplicaId, Timing};
 use littleraft_engine::EngineConfig;
 use littleraft_engine::error::{StartError, StorageError};
 use littleraft_engine::event::{Event, Listener, Observer};
-use littleraft_engine::raw::{DurableStateMachine, InMemory, RawStateMachine};
+use littleraft_engine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use littleraft_net::Tls;
-use littleraft_node::{
-    BootstrapCheck, ForeignPeers, RepairOptions, Repairer, SharedStatus, Status,
-};
+use littleraft_node::{BootstrapCheck, Mode, RepairOptions, SharedStatus, Status};
+
+use littleraft_wal::{Disk, RealDisk};
 
 use self::driver::Driver;
-use self::state_dir::Layout;
 use crate::cancel::Cancellation;
+use crate::members::{MemberRules, to_members};
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
@@ -55,9 +52,7 @@ impl<M: RawStateMachine> Replica<M> {
 pub struct Builder<M> {
     id: ReplicaId,
     members: Vec<Member>,
-    /// Whether the replica joins an existing cluster. If so, the cluster's initial members may
-    /// differ from `members`.
-    joins: bool,
+    mode: Mode,
     /// The addresses of members of the cluster to join.
     join_at: Vec<String>,
     /// The advertised address, which may differ from the one in the membership.
@@ -67,21 +62,11 @@ pub struct Builder<M> {
     options: Options,
     data_dir: Option<PathBuf>,
     repair_options: RepairOptions,
-    /// The repair settings, derived from the other fields at startup.
-    repairer: Option<Repairer>,
-    layout: Option<Layout>,
     state_dir: Option<PathBuf>,
-    /// Whether the state directory had files before the library first opened it.
-    has_existing_state: bool,
-    /// Whether the library creates the directory of the state machine.
-    owns_state_dir: bool,
     imports: bool,
-    /// Whether the replica waits to be initialized or added.
-    is_idle: bool,
     before_repair: Option<Box<dyn FnMut() + Send>>,
     /// Set when a stop is requested, which interrupts a repair.
     stopping: Cancellation,
-    foreign_peers: ForeignPeers,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
@@ -107,7 +92,7 @@ impl<M: RawStateMachine> Builder<M> {
         Self {
             id,
             members: Vec::new(),
-            joins: false,
+            mode: Mode::Bootstrap,
             join_at: Vec::new(),
             address: None,
             bootstrap: BootstrapOptions::default(),
@@ -115,16 +100,10 @@ impl<M: RawStateMachine> Builder<M> {
             options: Options::default(),
             data_dir: None,
             repair_options: RepairOptions::default(),
-            repairer: None,
-            layout: None,
             state_dir: None,
-            has_existing_state: false,
-            owns_state_dir: false,
             imports: false,
-            is_idle: false,
             before_repair: None,
             stopping: Cancellation::default(),
-            foreign_peers: ForeignPeers::default(),
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
@@ -143,18 +122,16 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Sets the id and the address of each initial member, including this replica.
     ///
-    /// Pass the same list on every initial member and at every start, even after the membership has
-    /// changed. The addresses must be reachable by the other replicas, so use
-    /// [`listen`](Self::listen) to bind to `0.0.0.0`.
+    /// The cluster is bootstrapped once all of them are running, with the same list and without a
+    /// cluster. A replica that has a cluster resumes as its member, whatever the list says. The
+    /// addresses must be reachable by the other replicas, so use [`listen`](Self::listen) to bind
+    /// to `0.0.0.0`.
     pub fn members<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
     where
         I: Into<ReplicaId>,
         A: ToString,
     {
-        let members = members.into_iter();
-        self.members = members
-            .map(|(id, at)| Member::voter(id, at.to_string()))
-            .collect();
+        self.members = to_members(members);
         self
     }
 
@@ -162,15 +139,13 @@ impl<M: RawStateMachine> Builder<M> {
     /// one.
     ///
     /// On its first start, the replica requests to be added as a learner, and it is promoted to
-    /// voter once it has caught up. If [`change_members`](Replica::change_members) has already
-    /// added its id, it starts as that member. It tries `addresses` and the addresses of any
-    /// other [`members`](Self::members) until the cluster accepts or rejects the replica, or until
-    /// the [`join_timeout`](BootstrapOptions::join_timeout) expires. Later starts read the
-    /// membership from storage.
+    /// voter once it has caught up. If the cluster already lists its id and address, it starts as
+    /// that member. It tries `addresses` and the addresses of any other [`members`](Self::members)
+    /// until the cluster accepts or rejects the replica. Later starts read the membership from
+    /// storage.
     ///
     /// The replica's own address comes from [`address`](Self::address), or else from its entry in
-    /// `members`. A custom transport must implement [`Cluster::request`]. See also
-    /// [`wait_to_be_added`](BootstrapOptions::wait_to_be_added).
+    /// `members`. To wait to be added instead, use [`idle`](Self::idle).
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -185,18 +160,18 @@ impl<M: RawStateMachine> Builder<M> {
     /// # }
     /// ```
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl ToString>) -> Self {
-        self.joins = true;
+        self.mode = Mode::Join;
         self.join_at = addresses.into_iter().map(|it| it.to_string()).collect();
         self
     }
 
     /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
-    /// Defaults to its address in the membership.
+    /// Defaults to its address in [`members`](Self::members).
     ///
     /// A replica can restart at a new address, on any transport. Its peers switch to the new address
-    /// as soon as the replica responds there, and the cluster updates the membership once the old
-    /// address has been unresponsive for ten election timeouts. Leave the list of initial
-    /// [`members`](Self::members) unchanged.
+    /// as soon as the replica responds there. Also record that address with
+    /// [`set_address`](crate::cluster::MemberChange::set_address), because a member can only rejoin
+    /// at its recorded address after a disk loss.
     pub fn address(mut self, address: impl ToString) -> Self {
         self.address = Some(address.to_string());
         self
@@ -205,10 +180,32 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the directory for the log, the snapshots and the state of a durable state machine.
     /// Defaults to `little-raft-<id>` in the working directory.
     ///
-    /// The replica also writes the small file `<dir>.member` next to it, which detects a lost
-    /// directory.
+    /// The replica also writes the small file `<dir>.member` next to it, which lists the other
+    /// members in case the directory is lost. Never start a replica from a copy of the directory.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
+        self
+    }
+
+    /// Sets the directory of a durable state machine. Defaults to `state` in the
+    /// [`data_dir`](Self::data_dir).
+    ///
+    /// The library creates the directory, and renames it during a repair, so it must not
+    /// be a mount point or contain unrelated files.
+    pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.state_dir = Some(dir.into());
+        self
+    }
+
+    /// Makes the existing state of the *founder* the initial state of a new cluster. The founder is
+    /// the initial member with the lowest id that is not a witness, and its state is whatever the
+    /// factory returns or opens. All other members receive a snapshot.
+    ///
+    /// The setting has no effect on any other replica, or once there is a cluster, so all replicas
+    /// can share it. Another replica with existing data on disk stops with
+    /// [`ExistingState`](crate::error::StartError::ExistingState).
+    pub fn import(mut self) -> Self {
+        self.imports = true;
         self
     }
 
@@ -278,10 +275,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// Calls `check` before this replica takes part in bootstrapping a new cluster, for example to
     /// verify that no backup should be restored instead.
     ///
-    /// While `check` fails, the replica logs the error, rejects requests, and retries every second.
-    /// The check is skipped if the replica has a log, is joining, or finds a peer that has the
-    /// cluster's data, for which a custom transport must implement [`Cluster::request`]. The
-    /// replica can neither rejoin nor stop during a call, so `check` needs a timeout.
+    /// While `check` fails, the replica logs the error, and retries every second. The check is
+    /// skipped if the replica has a cluster, is joining, or was restored. The replica can neither
+    /// join nor stop during a call, so `check` needs a timeout.
     pub fn before_bootstrap(
         mut self,
         check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
@@ -293,8 +289,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
     /// The replica then does not [repair](Self::repair) corruption, and logs a warning about that
-    /// at startup. It also has no member file, so enable
-    /// [`wait_for_all`](BootstrapOptions::wait_for_all) if its storage can be lost.
+    /// at startup. It also has no member file.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
         self.has_custom_storage = true;
@@ -349,7 +344,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// then restores the latest snapshot and replays the log. It calls `factory` again after a
     /// repair.
     ///
-    /// This method never waits for a peer. A replica that needs its peers, for example to join,
+    /// This method never waits for a peer. A replica that needs its peers to bootstrap or join
     /// continues in the background, and [`Replica::started`] returns the outcome.
     ///
     /// # Errors
@@ -379,10 +374,10 @@ impl<M: RawStateMachine> Builder<M> {
     /// # Errors
     /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
     /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set. If the
-    /// directory contains data from outside the cluster, the replica must [`import`](Self::import)
-    /// it.
+    /// state is not [empty](DurableStateMachine::is_empty) at the first start, the replica must
+    /// [`import`](Self::import) it.
     pub fn start_durable(
-        mut self,
+        self,
         mut open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
     ) -> Result<Replica<M>, StartError>
     where
@@ -391,8 +386,13 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.has_data_dir() {
             return Err(StartError::NoDataDir);
         }
-        self.owns_state_dir = self.layout.is_none();
         self.launch(move |dir| {
+            RealDisk.create_dir(dir).map_err(|error| {
+                io::Error::new(
+                    error.kind(),
+                    format!("cannot create {}: {error}", dir.display()),
+                )
+            })?;
             open(dir).map_err(|error| match error.kind() {
                 io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
                 _ => error.into(),
@@ -405,15 +405,44 @@ impl<M: RawStateMachine> Builder<M> {
         factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        self.repairer = self.plan_repairs();
-        if self.repairer.is_none() {
+        if self.plan_repairs().is_none() {
             tracing::warn!(
                 id = %self.id,
-                "self-healing is off or the storage is custom, so corruption is not repaired, and \
-                 no member file prevents a second bootstrap"
+                "self-healing is off or the storage is custom, so corruption is not repaired"
             );
         }
         Driver::start(self, Box::new(factory))
+    }
+
+    /// Fills in derived settings, and returns an error if the settings are invalid.
+    fn check(&mut self) -> Result<(), StartError> {
+        let (id, rules, bootstraps) = (self.id, self.rules(), self.mode == Mode::Bootstrap);
+        if !bootstraps && !self.members.iter().any(|member| member.id == id) {
+            let address = self.address.clone().ok_or(StartError::NoAddress { id })?;
+            self.members.push(Member::voter(id, address));
+        }
+        rules.check(id, &mut self.members)?;
+        if bootstraps {
+            rules.mark_witnesses(id, M::Kind::IS_WITNESS, &mut self.members)?;
+        }
+        let address = self.own_address();
+        if !(rules.is_usable(&address) || bootstraps && self.address.is_none()) {
+            return Err(StartError::BadAddress { id, address });
+        }
+        self.timing.check().map_err(StartError::Config)
+    }
+
+    fn rules(&self) -> MemberRules {
+        MemberRules {
+            has_hosts: self.cluster.is_none(),
+            witnesses: self.bootstrap.witnesses.clone(),
+        }
+    }
+
+    fn own_address(&self) -> String {
+        let own = self.members.iter().find(|member| member.id == self.id);
+        let address = self.address.as_ref().or(own.map(|own| &own.address));
+        address.cloned().unwrap_or_default()
     }
 
     /// Returns the custom transport or a new TCP transport, which has not been started.
@@ -440,7 +469,12 @@ impl<M: RawStateMachine> Builder<M> {
             partition: self.partition.clone(),
         };
         let observer = Observer::new(self.id, self.listeners.clone());
-        let status = SharedStatus::new(self.id, self.timing, observer, self.repairer.is_some());
+        let status = SharedStatus::new(
+            self.id,
+            self.timing,
+            observer,
+            self.plan_repairs().is_some(),
+        );
         let runtime = Runtime::new(status, settings);
         self.status.get_or_init(|| Arc::downgrade(&runtime.status));
         Arc::new(runtime)
@@ -463,6 +497,11 @@ impl<M: RawStateMachine> Builder<M> {
     fn chosen_data_dir(&self) -> PathBuf {
         let dir = self.data_dir.clone();
         dir.unwrap_or_else(|| format!("little-raft-{}", self.id).into())
+    }
+
+    fn chosen_state_dir(&self) -> PathBuf {
+        let dir = self.state_dir.clone();
+        dir.unwrap_or_else(|| self.chosen_data_dir().join("state"))
     }
 }
 

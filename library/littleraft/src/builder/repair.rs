@@ -11,17 +11,17 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// A replica that finds corruption in its log, a snapshot or its state drops the state machine,
     /// moves all its data aside, calls the factory again and catches up from the other members. Its
-    /// [`Replica`](crate::Replica) handles stay valid. During the repair, requests fail with
-    /// [`Repairing`](crate::error::ProposeError::Repairing), and
-    /// [`Status::repair`](crate::status::Status::repair) shows the cause.
+    /// [`Replica`](crate::Replica) handles stay valid. [`Status::repair`](crate::status::Status::repair)
+    /// shows the cause. Requests that were pending fail, and new ones wait until their timeout,
+    /// after which they fail with [`Repairing`](crate::error::ProposeError::Repairing).
     ///
     /// A repair requires a majority of the other members. Without one, the replica keeps its data
     /// and waits indefinitely, and [`Repair::waiting`](crate::status::Repair::waiting) shows the
     /// reason. A replica that only fails to read old data for another member keeps serving until
     /// then. A replica whose state has diverged is not repaired, and stops.
     ///
-    /// Repairing corruption also requires the built-in storage and a transport that implements
-    /// [`Cluster::request`](crate::Cluster::request). A replica that starts empty needs neither.
+    /// Repairing corruption also requires the built-in storage. A replica that starts empty rejoins
+    /// with any storage, and whatever these options are.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -39,7 +39,8 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Calls `hook` before each repair, once the state machine has been dropped. The hook may block
-    /// until all other code has closed the state's files.
+    /// until all other code has closed the state's files. Requests fail immediately while it runs,
+    /// so that it never waits for one.
     pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
         self.before_repair = Some(Box::new(hook));
         self
@@ -50,18 +51,10 @@ impl<M: RawStateMachine> Builder<M> {
         if !self.repair_options.enabled || self.has_custom_storage {
             return None;
         }
-        let (dir, state) = match &self.layout {
-            Some(layout) => (layout.dir.clone(), layout.state.clone()),
-            None => (self.chosen_data_dir(), vec![self.chosen_state_dir()]),
-        };
         Some(Repairer {
-            replica: Some(self.id),
-            log_dir: self.chosen_data_dir(),
-            state,
-            addresses: self.plan_bootstrap().addresses,
+            state: self.chosen_state_dir(),
             options: self.repair_options.clone(),
-            waits_for_all: self.bootstrap.wait_for_all,
-            ..Repairer::new(dir)
+            ..Repairer::new(self.chosen_data_dir())
         })
     }
 }

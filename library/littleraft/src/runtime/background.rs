@@ -5,44 +5,41 @@ use std::time::Duration;
 
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{FileWork, FileWorker};
-use littleraft_node::pool::{self, Pool};
-use littleraft_node::{
-    Bootstrap, Corruption, Job, MemberFileWriter, NodeInput, clock, others_form_majority,
-};
+use littleraft_node::job_queue::{self, JobQueue};
+use littleraft_node::{Corruption, Job, MemberFileWriter, NodeInput, clock};
 
-use super::Runtime;
 use super::stop::lock;
-use crate::client::RemotePeers;
+use super::{Runtime, SharedCluster};
 
 /// The background work of one engine. Dropping it waits for the queued file operations.
 pub(crate) struct Background<M: RawStateMachine> {
     runtime: Arc<Runtime<M>>,
-    pub(super) peers: RemotePeers,
+    pub(super) cluster: SharedCluster,
     state: Arc<State>,
-    files: Arc<Pool>,
+    files: Arc<JobQueue>,
 }
 
 struct State {
     files: Mutex<FileWorker>,
-    member_file: Option<(Mutex<MemberFileWriter>, Bootstrap)>,
+    member_file: Option<Mutex<MemberFileWriter>>,
 }
 
 impl<M: RawStateMachine> Background<M> {
     pub(super) fn new(
         runtime: &Arc<Runtime<M>>,
-        peers: RemotePeers,
+        cluster: SharedCluster,
         files: FileWorker,
-        member_file: Option<(MemberFileWriter, Bootstrap)>,
+        member_file: Option<MemberFileWriter>,
     ) -> Self {
         let state = State {
             files: Mutex::new(files),
-            member_file: member_file.map(|(writer, bootstrap)| (Mutex::new(writer), bootstrap)),
+            member_file: member_file.map(Mutex::new),
         };
         Self {
             runtime: runtime.clone(),
-            peers,
+            cluster,
             state: Arc::new(state),
-            files: Pool::on_demand("raft-files", 1),
+            files: JobQueue::new("raft-files"),
         }
     }
 
@@ -61,11 +58,11 @@ impl<M: RawStateMachine> Background<M> {
         }));
     }
 
-    /// Runs a job on its own thread, so that an unresponsive peer delays nothing else.
+    /// Runs a job on its own thread, so that a slow disk delays nothing else.
     pub(super) fn start(&self, job: Job) {
-        let (state, peers) = (self.state.clone(), self.peers.clone());
+        let state = self.state.clone();
         let started = self.runtime.spawn("raft-job", move |runtime| {
-            runtime.push(NodeInput::Finished(job, state.run(job, runtime, &peers)));
+            runtime.push(NodeInput::Finished(job, state.run(job, runtime)));
             Ok(())
         });
         if let Err(error) = started {
@@ -75,7 +72,7 @@ impl<M: RawStateMachine> Background<M> {
         }
     }
 
-    fn guarded(&self, body: impl FnOnce(&Runtime<M>, &State) + Send + 'static) -> pool::Job {
+    fn guarded(&self, body: impl FnOnce(&Runtime<M>, &State) + Send + 'static) -> job_queue::Job {
         let (runtime, state) = (self.runtime.clone(), self.state.clone());
         Box::new(move || runtime.guard(|| body(&runtime, &state)))
     }
@@ -83,21 +80,13 @@ impl<M: RawStateMachine> Background<M> {
 
 impl State {
     /// Runs a job, and returns whether its work is complete.
-    fn run<M: RawStateMachine>(&self, job: Job, runtime: &Runtime<M>, peers: &RemotePeers) -> bool {
+    fn run<M: RawStateMachine>(&self, job: Job, runtime: &Runtime<M>) -> bool {
         let status = &runtime.status;
         match (job, &self.member_file) {
-            (Job::RecordMembers, Some((writer, _))) => {
+            (Job::RecordMembers, Some(writer)) => {
                 lock(writer).record(status, Duration::from_nanos(clock::now().wall))
             }
-            (Job::CheckCluster, Some((writer, bootstrap))) => {
-                let writer = lock(writer);
-                let probe = |to: &_| peers.probe(to, littleraft_node::SLOW_PROBE);
-                let finding = bootstrap.check_cluster(&writer, &status.get(), probe);
-                finding.into_iter().for_each(|input| runtime.push(input));
-                status.get().last_index > 0
-            }
-            (Job::RecordMembers | Job::CheckCluster, None) => true,
-            (Job::AwaitMajority, _) => others_form_majority(&status.get(), peers),
+            (Job::RecordMembers, None) => true,
             (Job::PauseSnapshot, _) => {
                 lock(&self.files).pause_snapshot();
                 true

@@ -24,7 +24,7 @@
 //! A panic or an error on any of these threads stops only this replica (see `stop.rs`).
 
 mod background;
-mod idle;
+mod joining;
 mod network;
 mod pause;
 mod queue;
@@ -34,27 +34,22 @@ mod stop;
 mod workers;
 
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use bytes::Bytes;
-use littleraft_core::ReplicaId;
+use littleraft_core::MemberId;
 use littleraft_engine::error::{ReadError, StartError, StopReason};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
-use littleraft_node::pool::Pool;
-use littleraft_node::{Bootstrap, MemberFileWriter, NodeInput, SharedStatus};
+use littleraft_node::{MemberFileWriter, NodeInput, SharedStatus};
 
 pub(crate) use self::background::Background;
-use self::idle::INVITATIONS;
-pub(crate) use self::idle::{Invitation, Invitations};
 use self::pause::Blocked;
 use self::queue::{Limits, Queue, Rejected};
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
 use crate::cancel::Cancellation;
-use crate::client::RemotePeers;
 use crate::latch::Latch;
 use crate::transport::Cluster;
 
@@ -69,9 +64,6 @@ pub(crate) struct RuntimeSettings {
     #[cfg(feature = "testing")]
     pub(crate) partition: crate::partition::Partition,
 }
-
-/// A blocking handler for peer requests. It returns `None` if the replica has been dropped.
-type RequestHandler = Arc<dyn Fn(Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The transport. It is shared between the Raft thread and the log thread, because the log thread
 /// acknowledges entries directly after syncing them. Sending never blocks.
@@ -93,17 +85,12 @@ pub(crate) struct Runtime<M: RawStateMachine> {
     inbox: Queue<NodeInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
-    /// What an idle replica waits for. It is closed once an engine starts.
-    invitations: Queue<Invitation>,
     blocked: Mutex<Blocked>,
-    /// The transport, which the driver owns.
-    cluster: OnceLock<Weak<dyn Cluster>>,
     pub(crate) status: Arc<SharedStatus>,
-    /// The handler for peer requests, which is set once the replica has a handle.
-    request_handler: OnceLock<RequestHandler>,
-    requests: Arc<Pool>,
     /// A copy of the engine's routes, for the log thread and the transport.
-    routes: Mutex<Vec<(ReplicaId, Arc<str>)>>,
+    routes: Mutex<Vec<(MemberId, Arc<str>)>>,
+    /// The transport's last error, which may explain why a join request gets no reply.
+    transport_error: Mutex<Option<String>>,
     /// The threads that the Raft thread joins when the engine ends.
     workers: Mutex<Vec<JoinHandle<()>>>,
     /// Set when the engine has ended.
@@ -121,13 +108,10 @@ impl<M: RawStateMachine> Runtime<M> {
             inbox: Queue::new(EXTERNAL_LIMITS),
             log: Queue::new(EXTERNAL_LIMITS),
             apply: Queue::new(EXTERNAL_LIMITS),
-            invitations: Queue::new(INVITATIONS),
             blocked: Mutex::default(),
-            cluster: OnceLock::new(),
             status: Arc::new(status),
-            request_handler: OnceLock::new(),
-            requests: Pool::on_demand("raft-respond", network::REQUESTS_MAX),
             routes: Mutex::default(),
+            transport_error: Mutex::default(),
             workers: Mutex::default(),
             cancellation: Cancellation::default(),
             started: Latch::new(),
@@ -139,7 +123,6 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn open(&self) {
         *lock(&self.blocked) = Blocked::default();
         self.cancellation.reset();
-        self.invitations.close();
         self.log.open();
         self.apply.open();
         self.inbox.open();
@@ -153,8 +136,8 @@ impl<M: RawStateMachine> Runtime<M> {
     pub(crate) fn start(
         self: &Arc<Self>,
         workers: Workers<M>,
-        peers: RemotePeers,
-        member_file: Option<(MemberFileWriter, Bootstrap)>,
+        cluster: SharedCluster,
+        member_file: Option<MemberFileWriter>,
     ) -> io::Result<Background<M>> {
         let Workers {
             log,
@@ -162,15 +145,15 @@ impl<M: RawStateMachine> Runtime<M> {
             applier,
             snapshots,
         } = workers;
-        let cluster = peers.0.cluster.clone();
+        let for_log = cluster.clone();
         self.spawn("raft-log", move |runtime| {
-            workers::write_log(runtime, log, &cluster)
+            workers::write_log(runtime, log, &for_log)
         })?;
         self.spawn("raft-apply", move |runtime| {
             workers::apply(runtime, applier, &snapshots)
         })
         .inspect_err(|_| self.end_workers())?;
-        Ok(Background::new(self, peers, files, member_file))
+        Ok(Background::new(self, cluster, files, member_file))
     }
 
     /// Queues an input from one of the replica's own threads.
@@ -182,20 +165,10 @@ impl<M: RawStateMachine> Runtime<M> {
         self.status.observer.warn(text);
     }
 
-    /// Installs the handler for peer requests.
-    pub(crate) fn serve_requests(&self, answer: RequestHandler) {
-        let is_first = self.request_handler.set(answer).is_ok();
-        assert!(is_first, "request handler should be set only once");
-    }
-
     /// Queues a user's input for the algorithm, or rejects it if the inbox is full or the replica
     /// has stopped.
     pub(crate) fn input(&self, input: EngineInput<M>) {
-        let bytes = match &input {
-            EngineInput::Propose(proposal) => proposal.payload.len(),
-            EngineInput::Query(query, _) => query.len(),
-            _ => 0,
-        };
+        let bytes = input.bytes();
         if let Err((NodeInput::Engine(input), cause)) =
             self.enqueue(&self.inbox, input.into(), bytes)
         {
@@ -208,7 +181,6 @@ impl<M: RawStateMachine> Runtime<M> {
         if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
             cause.discard(work);
         }
-        self.invite(Invitation::Work);
     }
 
     fn enqueue<T>(&self, queue: &Queue<T>, item: T, bytes: usize) -> Result<(), (T, Unavailable)> {

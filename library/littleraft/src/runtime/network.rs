@@ -1,24 +1,16 @@
 //! Passes traffic between the transport, which uses addresses, and the engine, which uses ids.
 
-use std::io;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use littleraft_core::message::Body;
-use littleraft_core::{Input, Message, ReplicaId};
+use littleraft_core::{Input, MemberId, Message};
 use littleraft_engine::error::Rejected;
 use littleraft_engine::event::Event;
-use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{ADDRESS_BYTES_MAX, Engine, EngineInput};
+use littleraft_engine::{Engine, EngineInput};
 
 use super::stop::lock;
-use super::{Invitation, Runtime, SharedCluster};
-use crate::transport::{Deliver, Reply};
-
-/// The maximum number of requests that are executed concurrently, each on a thread.
-pub(super) const REQUESTS_MAX: usize = 256;
+use super::{Runtime, SharedCluster};
+use crate::transport::Deliver;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Sends the engine's messages, and publishes its routes for [`acknowledge`](Self::acknowledge).
@@ -40,19 +32,7 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    pub(crate) fn use_transport(&self, cluster: &SharedCluster) {
-        self.cluster.get_or_init(|| Arc::downgrade(cluster));
-    }
-
-    /// Sends a request to a member. Drops `reply` if the member or the transport is gone.
-    pub(crate) fn request(&self, to: ReplicaId, request: Bytes, timeout: Duration, reply: Reply) {
-        let cluster = self.cluster.get().and_then(Weak::upgrade);
-        if let Some((cluster, address)) = cluster.zip(self.route(to)) {
-            cluster.request(&address, request, timeout, reply);
-        }
-    }
-
-    fn route(&self, to: ReplicaId) -> Option<Arc<str>> {
+    fn route(&self, to: MemberId) -> Option<Arc<str>> {
         Some(
             lock(&self.routes)
                 .iter()
@@ -69,23 +49,24 @@ impl<M: RawStateMachine> Runtime<M> {
         }
     }
 
-    fn send(&self, cluster: &SharedCluster, address: &str, message: Box<Message>) {
+    pub(crate) fn send(&self, cluster: &SharedCluster, address: &str, message: Box<Message>) {
         if self.is_partitioned() {
             return;
         }
         if self.is_observed(message.to) {
-            self.status.emit(&Event::Sent(message.to, message.bytes()));
+            self.status
+                .emit(&Event::Sent(message.to.replica, message.bytes()));
         }
         cluster.send(address, message);
     }
 
     /// Traffic with unknown replicas is not reported, because a listener may keep state per id.
-    fn is_observed(&self, peer: ReplicaId) -> bool {
+    fn is_observed(&self, peer: MemberId) -> bool {
         self.status.observer.has_listener() && self.route(peer).is_some()
     }
 
     /// Returns the replicas whose messages are sent to `address`.
-    fn replicas_at(&self, address: &str) -> Vec<ReplicaId> {
+    fn replicas_at(&self, address: &str) -> Vec<MemberId> {
         let routes = lock(&self.routes);
         let there = routes.iter().filter(|(_, at)| **at == *address);
         there.map(|(id, _)| *id).collect()
@@ -110,40 +91,19 @@ impl<M: RawStateMachine> Runtime<M> {
 impl<M: RawStateMachine> Deliver for Runtime<M> {
     fn deliver(&self, message: Box<Message>) {
         let bytes = message.bytes();
-        if let (Body::Ping(ping), false) = (&message.body, self.is_partitioned()) {
-            if ping.source.len() <= ADDRESS_BYTES_MAX {
-                self.invite(Invitation::Ping(ping.source.clone()));
-            }
-        }
         if self.is_observed(message.from) {
-            self.status.emit(&Event::Received(message.from, bytes));
+            self.status
+                .emit(&Event::Received(message.from.replica, bytes));
         }
         self.offer(EngineInput::message(message), bytes);
     }
 
-    /// An empty response means that the request was not executed.
-    fn respond(&self, request: Bytes) -> Pending<Bytes, io::Error> {
-        if let Some(handler) = self
-            .request_handler
-            .get()
-            .filter(|_| self.status.is_running())
-        {
-            let (handler, bytes, (responder, pending)) =
-                (handler.clone(), request.len(), Responder::new());
-            let job = move || responder.send(Ok(handler(request).unwrap_or_default()));
-            if self.requests.submit(bytes, Box::new(job)) {
-                return pending;
-            }
-        }
-        let (responder, pending) = Responder::new();
-        responder.send(Ok(Bytes::new()));
-        pending
-    }
-
     fn unreachable(&self, address: &str, reason: Arc<str>) {
+        *lock(&self.transport_error) = Some(format!("{address}: {reason}"));
         for peer in self.replicas_at(address) {
-            self.status.emit(&Event::Unreachable(peer));
-            self.status.emit(&Event::Disconnected(peer, reason.clone()));
+            self.status.emit(&Event::Unreachable(peer.replica));
+            self.status
+                .emit(&Event::Disconnected(peer.replica, reason.clone()));
             self.offer(EngineInput::Raft(Input::Unreachable(peer)), 0);
         }
     }
@@ -155,8 +115,8 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
     }
 
     fn rejected(&self, address: &str, reason: Arc<str>) {
-        for by in self.replicas_at(address) {
-            let reason = reason.clone();
+        for peer in self.replicas_at(address) {
+            let (by, reason) = (peer.replica, reason.clone());
             self.offer(EngineInput::Rejected(Rejected { by, reason }), 0);
         }
     }

@@ -17,7 +17,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// workers.
     pub(crate) fn run_engine(self: &Arc<Self>, node: &mut Node<M>, background: Background<M>) {
         let running = node.running_mut().expect("engine should have started");
-        let cluster = &background.peers.0.cluster;
+        let cluster = &background.cluster;
         // Each step has its own guard, because it runs user code, if only to drop a value.
         self.guard(|| {
             self.run_steps(running, &background)
@@ -66,7 +66,7 @@ impl<M: RawStateMachine> Runtime<M> {
         outputs: &mut EngineOutputs<M>,
         background: &Background<M>,
     ) {
-        let cluster = &background.peers.0.cluster;
+        let cluster = &background.cluster;
         self.send_all(cluster, engine, outputs.messages.drain(..));
         if let Some(write) = outputs.write.take() {
             self.log.push(write);

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
-use littleraft_core::ReplicaId;
+use littleraft_core::MemberId;
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{ChunkReader, ChunkWriter, EngineInput, SnapshotRead, Source};
 use littleraft_node::{Corruption, NodeInput};
@@ -18,7 +18,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Starts reading a snapshot for a follower.
     pub(super) fn read_snapshot(
         self: &Arc<Self>,
-        to: ReplicaId,
+        to: MemberId,
         source: io::Result<Source<M::Snapshot>>,
     ) {
         match source.and_then(|source| self.spawn_reader(to, source)) {
@@ -30,7 +30,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Starts a thread that reports each requested chunk, until the reader is dropped.
     fn spawn_reader(
         self: &Arc<Self>,
-        to: ReplicaId,
+        to: MemberId,
         source: Source<M::Snapshot>,
     ) -> io::Result<ChunkReader> {
         let (label, (offsets, requests)) = (source.label().clone(), channel());
@@ -43,8 +43,11 @@ impl<M: RawStateMachine> Runtime<M> {
         Ok(ChunkReader { label, offsets })
     }
 
-    fn snapshot_failed(&self, to: ReplicaId, error: &io::Error) {
-        self.warn(format!("cannot read a snapshot for replica {to}: {error}"));
+    fn snapshot_failed(&self, to: MemberId, error: &io::Error) {
+        self.warn(format!(
+            "cannot read a snapshot for replica {}: {error}",
+            to.replica
+        ));
         self.push(EngineInput::SnapshotRead(to, SnapshotRead::Failed));
         if let Some(corruption) = Corruption::of_snapshot(error) {
             self.push(NodeInput::Unreadable(corruption));
@@ -56,7 +59,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// the requested offset.
     fn read_chunks(
         &self,
-        to: ReplicaId,
+        to: MemberId,
         mut source: Source<M::Snapshot>,
         requests: &Receiver<u64>,
     ) -> io::Result<()> {

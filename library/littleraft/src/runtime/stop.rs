@@ -26,14 +26,12 @@ impl<M: RawStateMachine> Runtime<M> {
     /// released.
     pub(crate) fn stop(&self) -> Pending<(), StopReason> {
         self.settings.stopping.cancel();
-        self.invitations.close();
         self.push(NodeInput::Stop(StopReason::Requested));
         self.stopped.wait()
     }
 
     /// Completes the shutdown, once the storage and the transport are released.
-    pub(crate) fn finish(&self, reason: StopReason) {
-        self.status.stopped(reason);
+    pub(crate) fn finish(&self) {
         self.reject_queued();
         let failure = self.status.stop_reason().filter(StopReason::is_failure);
         self.stopped.set(failure.map_or(Ok(()), Err));

@@ -1,40 +1,34 @@
 //! The conformance check for a transport.
 
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft_core::message::{Body, Forward};
-use littleraft_core::{EntryKind, Message, Proposal, ReplicaId};
+use littleraft_core::{EntryKind, MemberId, Message, Proposal, ReplicaId};
 
-use super::requests::{self, Responder};
 use super::{Violation, ensure, replicas, violation};
 use crate::transport::{Cluster, Deliver, Inbox};
-use littleraft_engine::pending::{self, Pending};
 
 const STARTS: &str = "`start` succeeds under normal conditions";
 const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";
 const UNALTERED: &str = "messages are delivered unaltered or not at all";
 const LARGE: &str = "messages of up to `max_message_bytes` are delivered";
 const QUICK: &str = "`send` does not block, even if the recipient is unreachable";
-const ENDS: &str = "nothing is delivered after the transport is dropped";
 
 /// The time within which a message must be delivered.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for 1,000 calls to `send`, which is generous to allow for a busy host.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
-/// The time to wait for late deliveries after the transport is dropped.
-const AFTERWARDS: Duration = Duration::from_millis(300);
 
-/// Checks that a transport delivers messages intact, never blocks in `send`, and stops delivering
-/// when it is dropped. [Requests](Cluster::request) are checked too, if the transport supports
-/// them. Finally, a real cluster runs over the transport: a replica joins and receives a snapshot,
-/// and another one restarts without its data.
+/// Checks that a transport delivers messages intact and never blocks in `send`. A real cluster then
+/// runs over the transport: a replica joins and receives a snapshot, and another one restarts
+/// without its data.
 ///
 /// `connect` returns a transport for replica 1, 2 or 3, which listen at `addresses`. It is called
-/// again for a replica once its previous transport has been dropped.
+/// again for a replica once its previous transport has been dropped. A transport that shares the
+/// application's port may keep delivering after it is dropped, until the next one is started.
 ///
 /// ```
 /// use littleraft::cluster::MemoryCluster;
@@ -49,25 +43,22 @@ pub fn cluster<C: Cluster>(
     addresses: [&str; 3],
     mut connect: impl FnMut(ReplicaId) -> C,
 ) -> Result<(), Violation> {
-    let has_requests = check_delivery(addresses, connect(ReplicaId(1)), connect(ReplicaId(2)))?;
-    replicas::check(addresses, connect, has_requests)
+    check_delivery(addresses, connect(ReplicaId(1)), connect(ReplicaId(2)))?;
+    replicas::check(addresses, connect)
 }
 
-/// Returns whether the transport supports requests.
 fn check_delivery<C: Cluster>(
     addresses: [&str; 3],
     mut one: C,
     mut two: C,
-) -> Result<bool, Violation> {
+) -> Result<(), Violation> {
     let inboxes = [0, 1].map(|_| Arc::new(TestInbox::default()));
     let start = |end: &mut C, at: usize| {
         let started = end.start(Inbox::new(addresses[at], inboxes[at].clone()));
         started.map_err(|error| violation(STARTS, error))
     };
     start(&mut one, 0)?;
-    requests::check(&two, addresses[0], &inboxes[0].responder)?;
     start(&mut two, 1)?;
-    let has_requests = requests::check(&one, addresses[1], &inboxes[1].responder)?;
     arrives(&one, (2, addresses[1]), &inboxes[1], 100, ARRIVES)?;
     arrives(&two, (1, addresses[0]), &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
@@ -80,18 +71,7 @@ fn check_delivery<C: Cluster>(
     }
     let took = started_at.elapsed();
     let found = || format!("1,000 calls took {took:?}");
-    ensure(took < SENT_WITHIN, QUICK, found)?;
-    drop(two);
-    inboxes[1].lock().clear();
-    for number in 0..100 {
-        one.send(addresses[1], message(2, number, 100).into());
-    }
-    thread::sleep(AFTERWARDS);
-    let late = inboxes[1].lock().len();
-    ensure(late == 0, ENDS, || {
-        format!("{late} messages were delivered")
-    })?;
-    Ok(has_requests)
+    ensure(took < SENT_WITHIN, QUICK, found)
 }
 
 /// Sends messages until one arrives.
@@ -130,19 +110,11 @@ fn message(to: u64, number: u64, bytes: usize) -> Message {
     let proposal = Proposal::new(EntryKind::Command, 0, payload.into());
     Message {
         cluster: 1,
-        instance: None,
-        from: ReplicaId(from),
-        to: ReplicaId(to),
-        from_directory_id: from,
-        bound_in: 1,
-        to_directory_id: Some(to),
-        incarnation: 1,
+        from: MemberId::new(from, from),
+        to: MemberId::new(to, to),
+        process: 1,
         term: 1,
-        body: Body::Forward(Forward {
-            process: 1,
-            number,
-            proposal,
-        }),
+        body: Body::Forward(Forward { number, proposal }),
     }
 }
 
@@ -166,7 +138,6 @@ fn as_sent(arrived: &Message, to: u64) -> Message {
 #[derive(Default)]
 struct TestInbox {
     messages: Mutex<Vec<Message>>,
-    responder: Arc<Responder>,
 }
 
 impl TestInbox {
@@ -178,13 +149,6 @@ impl TestInbox {
 impl Deliver for TestInbox {
     fn deliver(&self, message: Box<Message>) {
         self.lock().push(*message);
-    }
-
-    fn respond(&self, request: Bytes) -> Pending<Bytes, io::Error> {
-        let (responder, (sender, pending)) = (self.responder.clone(), pending::Responder::new());
-        responder.count_call();
-        thread::spawn(move || sender.send(Ok(responder.respond(&request))));
-        pending
     }
 
     fn unreachable(&self, _: &str, _: Arc<str>) {}

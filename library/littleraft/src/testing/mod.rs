@@ -12,7 +12,6 @@
 
 mod cluster;
 mod replicas;
-mod requests;
 mod state_machine;
 mod storage;
 
@@ -32,14 +31,6 @@ pub struct Violation {
     pub requirement: &'static str,
     /// The observed behavior that violates the requirement.
     pub found: String,
-}
-
-/// Returns the peers that a repair reaches over TCP, for this project's own tests.
-#[cfg(feature = "net")]
-#[doc(hidden)]
-pub fn remote_peers() -> impl littleraft_node::Peers {
-    let tcp = crate::transport::TcpCluster::new(Vec::new(), None);
-    crate::client::RemotePeers(crate::transport::Requester::new(tcp))
 }
 
 /// Returns an error unless the requirement holds.

@@ -12,13 +12,12 @@ use littleraft_engine::memory_storage::MemoryStorage;
 use littleraft_engine::raw::{InMemory, RawStateMachine};
 
 use super::{Violation, violation};
-use crate::cluster::MemberChange;
 use crate::raw::Encoding;
 use crate::{Builder, Cluster, Replica};
 
 const COMMITS: &str = "two replicas elect a leader and commit commands";
 const JOINS: &str = "a third replica joins and receives a snapshot";
-const REJOINS: &str = "a replica that has lost its data is re-admitted";
+const REJOINS: &str = "a replica that has lost its data rejoins";
 
 /// The time after which a step has failed.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,7 +28,6 @@ const COMMANDS: usize = 100;
 pub(super) fn check<C: Cluster>(
     addresses: [&str; 3],
     mut connect: impl FnMut(ReplicaId) -> C,
-    has_requests: bool,
 ) -> Result<(), Violation> {
     let mut builder = |id: u64| {
         Replica::builder(id)
@@ -44,15 +42,7 @@ pub(super) fn check<C: Cluster>(
         retry(COMMITS, || first.propose(vec![0; 200].into()).wait())?;
     }
 
-    let mut joiner = builder(3).join([addresses[0]]).address(addresses[2]);
-    if !has_requests {
-        let change = MemberChange::new()
-            .add(3, addresses[2])
-            .no_wait_for_promotion();
-        retry(JOINS, || first.change_members(change.clone()).wait())?;
-        let cluster_id = Some(first.status().cluster_id);
-        joiner = joiner.bootstrap(|it| (it.wait_to_be_added, it.cluster_id) = (true, cluster_id));
-    }
+    let joiner = builder(3).join([addresses[0]]).address(addresses[2]);
     let third = start(joiner, JOINS)?;
     await_vote(&third, JOINS)?;
 
@@ -67,12 +57,12 @@ pub(super) fn check<C: Cluster>(
     Ok(())
 }
 
+/// Starts a replica, which enters the cluster in the background.
 fn start(
     builder: Builder<Buffer>,
     requirement: &'static str,
 ) -> Result<Replica<Buffer>, Violation> {
     let started = builder.start(Buffer::default);
-    let started = started.and_then(|replica| replica.started().wait().map(|()| replica));
     started.map_err(|error| violation(requirement, error))
 }
 

@@ -16,6 +16,9 @@ use super::{Violation, ensure, violation};
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
 const DURABLE: &str = "after `sync`, the last commit is durable and survives reopening";
+const UNCOMMITTED: &str =
+    "`apply` stores nothing before `commit`, unless `applied_index` returns the command's index";
+const EMPTY: &str = "`is_empty` returns whether the store is in its initial state";
 const COMMANDS: &str = "every command can be encoded, decoded and applied";
 const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 
@@ -87,6 +90,11 @@ where
 /// Runs the checks of [`state_machine`] on a state machine that is stored on disk, and checks that
 /// it resumes from each commit after it is reopened. `open` receives empty subdirectories of `dir`.
 ///
+/// The state machine is also reopened between each `apply` and its `commit`, as after a crash. It
+/// must then have lost the command, or report it as its
+/// [`applied_index`](DurableStateMachine::applied_index). [`is_empty`](DurableStateMachine::is_empty)
+/// must distinguish the initial state from all others, even if no position was committed.
+///
 /// # Errors
 /// Returns the first violated requirement.
 ///
@@ -108,31 +116,50 @@ where
     };
     let commands = commands.into_iter();
     state_machine(|| create().0, commands.clone())?;
-    let ((mut machine, dir), (mut other, _)) = (create(), create());
+    let ((mut machine, dir), (mut other, _), (initial, _)) = (create(), create(), create());
+    expect_empty(&initial, true, "a new store")?;
     for (number, command) in commands.enumerate() {
         let step = Step::new::<M>(number, &command)?;
-        step.apply(&mut machine, COMMANDS)?;
+        let reopen = |machine: M, requirement| {
+            drop(machine);
+            open(&dir).map_err(|error| step.failed(requirement, error))
+        };
+        step.apply_command(&mut machine, COMMANDS)?;
+        machine = reopen(machine, UNCOMMITTED)?;
+        if machine.applied_index() != Some(step.context.index) {
+            step.compare_states(UNCOMMITTED, &other, &machine)?;
+            step.apply_command(&mut machine, COMMANDS)?;
+        }
+        step.finish(&mut machine, COMMANDS)?;
         step.apply(&mut other, COMMANDS)?;
-        machine
-            .sync()
-            .map_err(|error| step.failed(DURABLE, error))?;
-        step.compare(
-            DURABLE,
-            "commits",
-            &step.committed(),
-            &machine.last_persisted(),
-        )?;
-        drop(machine);
-        machine = open(&dir).map_err(|error| step.failed(DURABLE, error))?;
-        step.compare(
-            DURABLE,
-            "commits",
-            &step.committed(),
-            &machine.last_persisted(),
-        )?;
+
+        let synced = machine.sync();
+        synced.map_err(|error| step.failed(DURABLE, error))?;
+        let committed = step.committed();
+        step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
+        machine = reopen(machine, DURABLE)?;
+        step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
         step.compare_states(DURABLE, &other, &machine)?;
+
+        if other != initial {
+            // Like data from before the cluster, the copy has no committed position.
+            let copy = restore(create().0, &mut snapshot(&other, SNAPSHOT)?, SNAPSHOT)?;
+            expect_empty(&copy, false, &format!("the state after command {number}"))?;
+        }
     }
     Ok(())
+}
+
+fn expect_empty(
+    machine: &impl DurableStateMachine,
+    expected: bool,
+    what: &str,
+) -> Result<(), Violation> {
+    let is_empty = machine.is_empty();
+    let is_empty = is_empty.map_err(|error| violation(EMPTY, error))?;
+    ensure(is_empty == expected, EMPTY, || {
+        format!("it returned {is_empty} for {what}")
+    })
 }
 
 /// An encoded command and the context in which it is applied.
@@ -157,15 +184,32 @@ impl Step {
         })
     }
 
-    /// Applies the command, and then fires the timer if it is due.
+    /// Applies and commits the command, and then fires the timer if it is due.
     fn apply<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        requirement: &'static str,
+    ) -> Result<M::Response, Violation> {
+        let response = self.apply_command(machine, requirement)?;
+        self.finish(machine, requirement).map(|()| response)
+    }
+
+    fn apply_command<M: RawStateMachine>(
         &self,
         machine: &mut M,
         requirement: &'static str,
     ) -> Result<M::Response, Violation> {
         let command = (M::COMMAND_ENCODING.decode)(&self.command);
         let response = command.and_then(|command| machine.apply(command, &self.context));
-        let response = response.map_err(|error| self.failed(requirement, error))?;
+        response.map_err(|error| self.failed(requirement, error))
+    }
+
+    /// Commits the applied command, and then fires the timer if it is due.
+    fn finish<M: RawStateMachine>(
+        &self,
+        machine: &mut M,
+        requirement: &'static str,
+    ) -> Result<(), Violation> {
         self.commit(machine, requirement)?;
         if machine
             .next_deadline()
@@ -174,7 +218,7 @@ impl Step {
             machine.on_timer(&self.context);
             self.commit(machine, requirement)?;
         }
-        Ok(response)
+        Ok(())
     }
 
     /// Returns the arguments of the commit that follows this command.

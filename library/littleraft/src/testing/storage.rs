@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_core::{
-    Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Vote, Write,
+    Entry, EntryKind, HardState, LogId, Member, MemberId, Membership, ReplicaId, SnapshotMeta,
+    Write,
 };
 use littleraft_engine::error::StorageError;
 use littleraft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
@@ -13,8 +14,8 @@ use littleraft_engine::storage::{Identity, Opened, SnapshotFiles, Storage};
 use super::{Violation, ensure, violation};
 
 const OPENS: &str = "a storage opens empty the first time, and with its data afterward";
-const BELONGS: &str = "a storage keeps its identity, and rejects other replicas and clusters";
-const COUNTS: &str = "`Identity::incarnation` increases durably with each start";
+const IDENTITY: &str = "a storage keeps its first identity until `set_identity` replaces it";
+const FIRST_BASE: &str = "a base at index 0 is stored with its membership";
 const DURABLE: &str = "writes survive a restart once `append` has returned";
 const ORDER: &str =
     "writes are applied in order, and new entries replace the log from their first index";
@@ -23,10 +24,9 @@ const BASE: &str =
     "the log starts after its base, and keeps later entries if it contained the base entry";
 const WHOLE: &str = "a snapshot is visible only once it is finished, and is intact";
 const KEEPS: &str =
-    "only the two newest snapshots are kept, and `remove_to` removes those up to an index";
+    "only the two newest snapshots are kept, and `remove_up_to` removes those up to an index";
 
-/// Checks that a storage persists its data, and that it cannot be opened with the identity of a
-/// different replica or cluster.
+/// Checks that a storage persists its identity, its log and its snapshots.
 ///
 /// Each call to `open` must return a storage at the same location, and that location must initially
 /// be empty. The previous storage is dropped before the next call.
@@ -46,14 +46,15 @@ const KEEPS: &str =
 pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Violation> {
     let mut at = StorageCheck {
         open: Box::new(move || Box::new(open())),
-        incarnation: 0,
+        identity: NEW,
+        starts: 0,
         number: 0,
     };
     let (storage, opened) = at.start()?;
     let is_empty = opened.restored.tail.is_empty() && opened.snapshots.is_empty();
     ensure(is_empty, OPENS, || "the new storage was not empty".into())?;
     drop(storage);
-    at.refuses()?;
+    at.enters_cluster()?;
     at.remembers()?;
     at.begins_later()?;
     at.keeps_snapshots()
@@ -61,19 +62,18 @@ pub fn storage<S: Storage>(mut open: impl FnMut() -> S) -> Result<(), Violation>
 
 struct StorageCheck<'a> {
     open: Box<dyn FnMut() -> Box<dyn Storage> + 'a>,
-    incarnation: u64,
+    /// The identity that the storage must have.
+    identity: Identity,
+    starts: u64,
     number: u64,
 }
 
-fn bootstrap() -> Identity {
-    Identity {
-        cluster: 7,
-        replica: ReplicaId(1),
-        directory_id: 9,
-        initial_members: vec![Member::voter(1, "here")],
-        incarnation: 0,
-    }
-}
+/// The identity with which the storage is created.
+const NEW: Identity = Identity {
+    cluster: 0,
+    replica: ReplicaId(1),
+    directory_id: 9,
+};
 
 fn entry(index: u64, term: u64) -> Entry {
     let payload = Bytes::from(format!("command {index} of term {term}"));
@@ -88,53 +88,60 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 fn base(index: u64, term: u64) -> SnapshotMeta {
+    let member = Member {
+        directory_id: Some(NEW.directory_id),
+        ..Member::voter(2, "here")
+    };
     SnapshotMeta {
         position: LogId::new(index, term),
-        membership: Membership::initial([Member::voter(1, "here")]),
+        membership: Membership {
+            cluster: 7,
+            ..Membership::initial([member])
+        },
         terms: vec![LogId::new(index, term)],
     }
 }
 
 impl StorageCheck<'_> {
-    /// Opens the storage as the same replica, but passes a new directory id, which the storage must
-    /// ignore.
+    /// Opens the storage. Each call passes another directory id, and only the first one counts.
     fn start(&mut self) -> Result<(Box<dyn Storage>, Opened), Violation> {
         let mut storage = (self.open)();
-        let bootstrap = Identity {
-            directory_id: 9 + self.incarnation,
-            ..bootstrap()
+        let new = Identity {
+            directory_id: NEW.directory_id + self.starts,
+            ..NEW
         };
-        let opened = storage
-            .open(&bootstrap)
-            .map_err(|error| violation(OPENS, error))?;
-        let identity = &opened.identity;
-        let is_ours = (identity.cluster, identity.replica, identity.directory_id);
-        let found = || format!("the identity is {identity:?}");
-        ensure(is_ours == (7, ReplicaId(1), 9), BELONGS, found)?;
-        let (before, incarnation) = (self.incarnation, identity.incarnation);
-        let found = || format!("the value was {before} and is now {incarnation}");
-        ensure(incarnation > before, COUNTS, found)?;
-        self.incarnation = incarnation;
+        self.starts += 1;
+        let opened = storage.open(&new);
+        let opened = opened.map_err(|error| violation(OPENS, error))?;
+        let (identity, expected) = (opened.identity, self.identity);
+        let found = || format!("the identity is {identity:?} instead of {expected:?}");
+        ensure(identity == expected, IDENTITY, found)?;
         Ok((storage, opened))
     }
 
-    fn refuses(&mut self) -> Result<(), Violation> {
-        let others = [
-            Identity {
-                cluster: 8,
-                ..bootstrap()
-            },
-            Identity {
-                replica: ReplicaId(2),
-                ..bootstrap()
-            },
-        ];
-        for other in others {
-            let mut storage = (self.open)();
-            let found = || format!("the storage opened for {other:?}");
-            ensure(storage.open(&other).is_err(), BELONGS, found)?;
-        }
-        self.start().map(drop)
+    /// Makes the writes of a replica that enters a cluster, under another replica id than at first.
+    fn enters_cluster(&mut self) -> Result<(), Violation> {
+        let (mut storage, _) = self.start()?;
+        let first = SnapshotMeta {
+            terms: Vec::new(),
+            ..base(0, 0)
+        };
+        let mut write = self.write(0, Some(first.clone()), Vec::new());
+        write.hard_state = HardState {
+            lost_up_to: Some(LogId::new(2, 1)),
+            ..HardState::default()
+        };
+        let hard_state = write.hard_state;
+        append(&mut *storage, &[write])?;
+        (self.identity.cluster, self.identity.replica) = (7, ReplicaId(2));
+        let stored = storage.set_identity(&self.identity);
+        stored.map_err(|error| violation(IDENTITY, error))?;
+        drop(storage);
+        let restored = self.start()?.1.restored;
+        let found = || format!("after a restart, the base is {:?}", restored.base);
+        ensure(restored.base == first, FIRST_BASE, found)?;
+        let found = || format!("the hard state is {:?}", restored.hard_state);
+        ensure(restored.hard_state == hard_state, DURABLE, found)
     }
 
     fn write(&mut self, term: u64, base: Option<SnapshotMeta>, entries: Vec<Entry>) -> Write {
@@ -144,7 +151,7 @@ impl StorageCheck<'_> {
             number: self.number,
             hard_state: HardState {
                 term,
-                vote: Some(Vote::new(ReplicaId(1), 7)),
+                vote: Some(MemberId::new(1, 7)),
                 committed,
                 ..HardState::default()
             },
@@ -175,7 +182,7 @@ impl StorageCheck<'_> {
         let state = opened.restored.hard_state;
         let found = || format!("term and vote are {state:?}");
         ensure(
-            (state.term, state.vote) == (3, Some(Vote::new(ReplicaId(1), 7))),
+            (state.term, state.vote) == (3, Some(MemberId::new(1, 7))),
             DURABLE,
             found,
         )?;
@@ -196,6 +203,10 @@ impl StorageCheck<'_> {
         // discarded.
         let other = self.write(4, Some(base(9, 4)), vec![entry(10, 4)]);
         append(&mut *storage, &[other])?;
+        // A restored replica rewrites its base when it enters the cluster.
+        let same = self.write(4, Some(base(9, 4)), Vec::new());
+        append(&mut *storage, &[same])?;
+        expect(&*storage, 10, &[4], BASE)?;
         drop(storage);
         let (storage, opened) = self.start()?;
         let begins = opened.restored.base.position;
@@ -243,7 +254,7 @@ impl StorageCheck<'_> {
         let (_, opened) = self.start()?;
         let found = || {
             format!(
-                "after `remove_to(13)`, the snapshots are {:?}",
+                "after `remove_up_to(13)`, the snapshots are {:?}",
                 kept(&opened)
             )
         };

@@ -1,14 +1,12 @@
 //! The handle through which a transport reaches its replica.
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, io};
 
-use bytes::Bytes;
 use littleraft_core::Message;
-use littleraft_engine::pending::Pending;
 
 /// The handle through which a [`Cluster`](crate::Cluster) passes incoming traffic to its replica,
-/// from any thread or task. No method blocks, and clones are cheap.
+/// from any thread or task. No method blocks, and clones are cheap. It may outlive the replica.
 #[derive(Clone)]
 pub struct Inbox {
     address: Arc<str>,
@@ -30,20 +28,6 @@ impl Inbox {
     /// the replica is not running.
     pub fn deliver(&self, message: impl Into<Box<Message>>) {
         self.target.deliver(message.into());
-    }
-
-    /// Executes a request from [`Cluster::request`](crate::Cluster::request), and resolves to the
-    /// response, which may be empty.
-    ///
-    /// A request may take seconds and depends on incoming messages, so keep
-    /// [delivering](Self::deliver) them while you wait. It can change the membership, so
-    /// accept requests only from trusted senders.
-    ///
-    /// # Errors
-    /// A rejected or failed request has an ordinary response. An error means that the request has
-    /// panicked, so report it to the sender like a broken connection.
-    pub fn respond(&self, request: Bytes) -> Pending<Bytes, io::Error> {
-        self.target.respond(request)
     }
 
     /// Reports that recent messages to `address` may have been lost. The reason appears in the log
@@ -78,7 +62,6 @@ impl fmt::Debug for Inbox {
 /// The methods of an [`Inbox`], without the type of the replica's state machine.
 pub(crate) trait Deliver: Send + Sync {
     fn deliver(&self, message: Box<Message>);
-    fn respond(&self, request: Bytes) -> Pending<Bytes, io::Error>;
     fn unreachable(&self, address: &str, reason: Arc<str>);
     fn crashed(&self, address: &str);
     fn rejected(&self, address: &str, reason: Arc<str>);

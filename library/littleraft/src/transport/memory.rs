@@ -1,21 +1,17 @@
 //! An in-process transport that can simulate network partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
-use std::time::Duration;
 
-use bytes::Bytes;
 use littleraft_core::{Message, ReplicaId};
 
-use super::{Cluster, Inbox, Reply};
+use super::{Cluster, Inbox};
 
 /// An in-process transport that passes each message directly to its recipient.
 ///
-/// It routes by address, as a network does, and supports [requests](Cluster::request). Any
-/// non-empty string can serve as a member's address.
+/// It routes by address, as a network does. Any non-empty string can serve as a member's address.
 ///
 /// ```
 /// # use littleraft::cluster::MemoryCluster;
@@ -150,25 +146,6 @@ impl Cluster for MemoryLink {
 
     fn max_message_bytes(&self) -> usize {
         4 << 20
-    }
-
-    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
-        let Some((to, inbox)) = self.routes().inboxes.get(address).cloned() else {
-            return reply(Err(ErrorKind::ConnectionRefused.into()));
-        };
-        let (hub, reverse_link, pending) =
-            (self.hub.clone(), (to, self.id), inbox.respond(request));
-        let wait = move || {
-            let response = pending.wait_timeout(timeout).ok();
-            let response = response.filter(|_| !hub.links().cut.contains(&reverse_link));
-            reply(response.unwrap_or_else(|| Err(ErrorKind::TimedOut.into())));
-        };
-        // Without a thread, dropping `reply` fails the request.
-        drop(
-            thread::Builder::new()
-                .name("raft-request".into())
-                .spawn(wait),
-        );
     }
 }
 

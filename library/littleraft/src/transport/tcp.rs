@@ -2,25 +2,17 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
 use littleraft_core::Message;
-use littleraft_net::{ConnectionPool, Handler, Options, Reason, Rejection, Side, Tcp, Tls};
-use littleraft_node::pool::Pool;
+use littleraft_net::{Handler, Options, Reason, Rejection, Side, Tcp, Tls};
 
-use super::{Cluster, Inbox, Reply};
-
-/// The maximum number of concurrent requests, each of which blocks a thread.
-const REQUESTS_MAX: usize = 256;
+use super::{Cluster, Inbox};
 
 /// The TCP transport.
 pub struct TcpCluster {
     listen: Vec<String>,
     tls: Option<Tls>,
     tcp: Option<Tcp>,
-    connection_pool: Arc<ConnectionPool>,
-    requests: Arc<Pool>,
 }
 
 impl TcpCluster {
@@ -29,10 +21,8 @@ impl TcpCluster {
     pub fn new(listen: Vec<String>, tls: Option<Tls>) -> Self {
         Self {
             listen,
-            connection_pool: Arc::new(ConnectionPool::new(tls.clone())),
             tls,
             tcp: None,
-            requests: Pool::on_demand("raft-request", REQUESTS_MAX),
         }
     }
 }
@@ -44,8 +34,7 @@ impl Cluster for TcpCluster {
         let listener = Tcp::bind(first, Options::default())
             .and_then(|listener| addresses.try_fold(listener, |it, other| it.and_on(other)))
             .map_err(io::Error::other)?
-            .secured_by(self.tls.clone())
-            .with_pool(self.connection_pool.clone());
+            .secured_by(self.tls.clone());
         self.tcp = Some(listener.start(Arc::new(Incoming(inbox)))?);
         Ok(())
     }
@@ -54,13 +43,6 @@ impl Cluster for TcpCluster {
         if let Some(tcp) = &self.tcp {
             tcp.send(address, &message);
         }
-    }
-
-    fn request(&self, address: &str, request: Bytes, timeout: Duration, reply: Reply) {
-        let (connection_pool, address) = (self.connection_pool.clone(), address.to_owned());
-        let job = move || reply(connection_pool.request(&address, &request, timeout));
-        // If the pool rejects the job, dropping `reply` fails the request.
-        self.requests.submit(0, Box::new(job));
     }
 
     fn max_message_bytes(&self) -> usize {
@@ -81,10 +63,6 @@ impl Handler for Incoming {
 
     fn crashed(&self, address: &str) {
         self.0.crashed(address);
-    }
-
-    fn call(&self, request: Bytes) -> Option<Bytes> {
-        self.0.respond(request).wait().ok()
     }
 
     fn rejected(&self, rejection: Rejection) {

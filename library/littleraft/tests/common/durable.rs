@@ -76,6 +76,10 @@ impl DurableStateMachine for Counter {
         Ok(())
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.count == 0)
+    }
+
     fn last_persisted(&self) -> (LogId, LibraryState) {
         let (_, position, library) = self.disk.at();
         (position, library)

@@ -3,7 +3,10 @@
 #![allow(dead_code, missing_docs)]
 
 pub mod durable;
+pub mod filter;
+pub mod hosts;
 pub mod proxy;
+pub mod store;
 pub mod straggler;
 
 use std::io::{self, Read, Write as _};
@@ -127,7 +130,7 @@ impl RawStateMachine for Journal {
     }
 
     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-        let LeaderQuery { from, term, .. } = query;
+        let (from, term) = (query.from.replica, query.term);
         let text = String::from_utf8_lossy(&query.query);
         format!("{from} asks {text} in term {term}").into()
     }
@@ -140,6 +143,7 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
 }
 
 /// Waits until `condition` returns a value. Panics after `TIMEOUT`.
+#[track_caller]
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let started_at = Instant::now();
     loop {
@@ -155,16 +159,21 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Runs a check that depends on real time, such as the absence of an election. A failure is final,
-/// unless an independent thread observed that the host stalled this process during the check. In
-/// that case the result says nothing about the library, and is discarded.
+/// unless an independent thread observed that the host stalled this process or its disk during the
+/// check. The result is then discarded, because a replica must step down in that case.
 pub fn check_without_stall(mut check: impl FnMut() -> Result<(), String>) {
     const STALL: Duration = Duration::from_millis(100);
+    let dir = Dir::new("stall");
+    fs::create_dir(&dir.0).expect("directory should be creatable");
     until("a check during which the host does not stall", || {
+        let mut file = fs::File::create(dir.0.join("probe")).expect("file should be creatable");
         let (running, ended) = channel::<()>();
         let mut woke_at = Instant::now();
         let has_stalled = thread::spawn(move || {
             loop {
                 let wait = ended.recv_timeout(STALL / 10);
+                let synced = file.write_all(&[0]).and_then(|()| file.sync_data());
+                synced.expect("disk should work");
                 let is_late = woke_at.elapsed() > STALL;
                 if is_late || wait == Err(RecvTimeoutError::Disconnected) {
                     return is_late;
@@ -236,6 +245,7 @@ impl TestCluster {
         for id in 1..=count {
             cluster.start_with(id, Journal::default(), &adjust);
         }
+        cluster.running().for_each(await_entry);
         cluster
     }
 
@@ -278,7 +288,6 @@ impl TestCluster {
     ) {
         let replica = adjust(self.builder(id))
             .start(prepared(machine))
-            .and_then(await_start)
             .expect("replica should start");
         self.replicas[id as usize - 1] = Some(replica);
     }
@@ -330,6 +339,7 @@ impl TestCluster {
 }
 
 /// Waits for the outcome. Panics after `TIMEOUT`.
+#[track_caller]
 pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
     match pending.wait_timeout(TIMEOUT) {
         Ok(outcome) => outcome,
@@ -337,7 +347,13 @@ pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
     }
 }
 
-/// Waits until the replica has opened its storage. Panics after `TIMEOUT`.
+/// Waits until the replica has entered its cluster, which needs all initial members to be running.
+#[track_caller]
+pub fn await_entry<M: RawStateMachine>(replica: &Replica<M>) {
+    outcome(replica.started()).expect("replica should enter its cluster");
+}
+
+/// Waits until the replica has entered its cluster, or has failed to. Panics after `TIMEOUT`.
 pub fn await_start<M: RawStateMachine>(replica: Replica<M>) -> Result<Replica<M>, StartError> {
     outcome(replica.started()).map(|()| replica)
 }

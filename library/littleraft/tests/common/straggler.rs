@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use littleraft::Replica;
+use littleraft::cluster::MemberChange;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 
@@ -46,7 +46,6 @@ impl TestCluster {
 
     pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
         let builder = test_builder::<M>(id)
-            .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
             .options(|options| {
@@ -56,17 +55,26 @@ impl TestCluster {
             // lagging replica is reachable and postpone compaction.
             .options(|options| options.catch_up_bytes = 0)
             .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
-            .options(|options| options.cache_bytes = 1 << 20)
-            // The straggler starts last.
-            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::ZERO);
+            .options(|options| options.cache_bytes = 1 << 20);
         let builder = match id {
-            STRAGGLER => builder.listen(self.straggler_listens.clone()),
-            _ => builder,
+            STRAGGLER => builder
+                .members(self.members.clone())
+                .join([&self.members[0].1])
+                .listen(&self.straggler_listens),
+            _ => builder.members(self.members[..2].to_vec()),
         };
         builder
             .start_any(super::prepared(machine))
-            .and_then(super::await_start)
             .expect("replica should start")
+    }
+
+    /// Starts the two initial members, and adds the straggler as a learner that is not running.
+    pub fn start_pair<M: RawStateMachine>(&self, machine: impl Fn(u64) -> M) -> [Replica<M>; 2] {
+        let pair = [1, 2].map(|id| self.start(id, machine(id)));
+        let (id, address) = &self.members[STRAGGLER as usize - 1];
+        let change = MemberChange::new().add_learner(*id, address);
+        outcome(pair[0].change_members(change)).expect("straggler should be added");
+        pair
     }
 
     /// Waits until the newest snapshot is saved. A replica takes no further snapshot while one is
@@ -88,10 +96,12 @@ impl TestCluster {
     /// the `senders`. Returns the number of bytes transferred so far.
     pub fn cut_in_the_middle<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
         until("most of the snapshot is stored", || {
-            let followers = senders.iter().flat_map(|it| it.status().followers);
+            let followers = senders.iter().flat_map(|sender| sender.status().followers);
             followers
-                .filter(|it| it.id.0 == STRAGGLER)
-                .find(|it| it.snapshot_bytes >= STATE_BYTES * 3 / 4 || it.durable > 0)
+                .filter(|follower| follower.id.0 == STRAGGLER)
+                .find(|follower| {
+                    follower.snapshot_bytes >= STATE_BYTES * 3 / 4 || follower.durable > 0
+                })
         });
         self.proxy.cut();
         self.proxy.passed()
@@ -119,7 +129,7 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
 /// Returns two replicas that have applied the commands one at a time, so that their snapshots have
 /// the same positions. Their logs are compacted.
 pub fn filled(cluster: &TestCluster) -> [Replica<Journal>; 2] {
-    let pair = [1, 2].map(|id| cluster.start(id, Journal::default()));
+    let pair = cluster.start_pair(|_| Journal::default());
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {

@@ -4,18 +4,20 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc::channel;
 use std::thread;
-use std::time::Duration;
 
 use littleraft::Builder;
 use littleraft::cluster::MemberChange;
 use littleraft::config::Tls;
 use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::status::{Event, Status};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 
+use crate::common::hosts::await_status;
 use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, stop, test_builder, timing,
-    until,
+    Dir, Journal, TIMEOUT, Watchdog, await_entry, await_start, members, outcome, stop,
+    test_builder, timing, until,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -42,23 +44,37 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             .map(drop);
         started.expect_err("the attempt should fail").to_string()
     };
-    let join = |id: u64, at: &str| {
-        let builder = builder(id, &other).join([at]).address(&fourth);
-        builder.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO)
+    // A replica that cannot tell whether the mistake is its own keeps trying.
+    let wait = |builder: Builder<Journal>, text: &str| {
+        let replica = builder
+            .start(Journal::default)
+            .expect("replica should start");
+        let reason = |status: &Status| status.joining.as_ref().map(ToString::to_string);
+        let status = await_status(&replica, |status| {
+            reason(status).is_some_and(|reason| reason.contains(text))
+        });
+        stop([replica]);
+        reason(&status).expect("replica should be joining")
     };
+    let join = |id: u64, at: &str| builder(id, &other).join([at]).address(&fourth);
 
+    let (sender, warnings) = channel::<String>();
     let cluster = [1, 2, 3].map(|id| {
-        let initial_member = builder(id, &dir).members(initial_members.clone());
+        let sender = sender.clone();
+        let initial_member =
+            builder(id, &dir)
+                .members(initial_members.clone())
+                .observer(move |event| {
+                    if let Event::Warning(text) = event {
+                        let _ = sender.send(text.clone());
+                    }
+                });
         initial_member
             .start(Journal::default)
-            .and_then(await_start)
             .expect("replica should start")
     });
-    until("all members are bound to their directories", || {
-        let members = cluster[0].status().members;
-        let mut bound = members.iter().map(|member| member.directory_id.is_some());
-        bound.all(|is_bound| is_bound).then_some(())
-    });
+    cluster.iter().for_each(await_entry);
+    outcome(cluster[0].read(|_| ())).expect("read should succeed");
     let version = cluster[0].status().members_version;
     let change = |change: MemberChange| {
         let changed = outcome(cluster[0].change_members(change));
@@ -74,12 +90,25 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         (
             "join with an id that is in use",
             &|| error(join(2, first)),
-            "id 2 belongs to a member with a different data directory",
+            "the cluster lists this replica id at",
         ),
         (
             "join with an address that is in use",
-            &|| error(join(4, first).address(third).listen(&fourth)),
-            "is the address of replica 3",
+            &|| {
+                // The reply goes to the member at that address, so only the leader can report the mistake.
+                let joiner = join(4, first).address(third).listen(&fourth);
+                let joiner = joiner
+                    .start(Journal::default)
+                    .expect("replica should start");
+                let warning = until("a warning", || {
+                    warnings
+                        .try_iter()
+                        .find(|text| text.contains("cannot admit replica 4"))
+                });
+                stop([joiner]);
+                warning
+            },
+            "the cluster lists replica 3 at this address",
         ),
         (
             "listen on a port that is in use",
@@ -93,18 +122,23 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         ),
         (
             "join a different cluster",
-            &|| error(join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))),
-            "not to 0000000000000007",
+            &|| {
+                wait(
+                    join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7)),
+                    "another cluster",
+                )
+            },
+            "has not admitted this replica",
         ),
         (
             "join an address with no listener",
-            &|| error(join(4, "127.0.0.1:1")),
-            "127.0.0.1:1: ",
+            &|| wait(join(4, "127.0.0.1:1"), "127.0.0.1:1"),
+            "check that one is running",
         ),
         (
             "join a web server",
-            &|| error(join(4, &web_server())),
-            "no member responded",
+            &|| wait(join(4, &web_server()), "127.0.0.1:"),
+            "no member has replied",
         ),
         (
             "connect with another protocol version",
@@ -121,11 +155,6 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
                 )
             },
             "in use",
-        ),
-        (
-            "restart with different initial members",
-            &with_other_members,
-            "specify the original initial members",
         ),
         (
             "remove a non-member",
@@ -170,7 +199,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             "{what}: the membership changed"
         );
     }
-    assert!(!other.0.join("2").exists() && !other.0.join("4").exists());
+
     let commands = outcome(cluster[0].read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
     stop(cluster);
@@ -209,21 +238,6 @@ fn greet_as_version(version: u16, address: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// Restarts a replica with a different list of initial members.
-fn with_other_members() -> String {
-    let (dir, members) = (Dir::new("other-members"), members(2));
-    let start = |members: &[(u64, String)]| {
-        let replica = test_builder(1).members(members.to_vec());
-        replica
-            .data_dir(&dir.0)
-            .start(Journal::default)
-            .and_then(await_start)
-    };
-    stop([start(&members[..1]).expect("replica should start")]);
-    let started = start(&members).map(drop);
-    started.expect_err("the attempt should fail").to_string()
-}
-
 /// Joins a replica that requires TLS, without TLS.
 fn without_certificate() -> String {
     let (dir, members) = (Dir::new("no-certificate"), members(2));
@@ -244,9 +258,14 @@ fn without_certificate() -> String {
     outcome(replica.read(|_| ())).expect("read should succeed");
     let joiner = test_builder(2).data_dir(dir.0.join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
-    let joiner = joiner.bootstrap(|bootstrap| bootstrap.join_timeout = Duration::ZERO);
-    let result = joiner.start(Journal::default).and_then(await_start);
+    let joiner = joiner
+        .start(Journal::default)
+        .expect("replica should start");
+    let status = await_status(&joiner, |status| status.joining.is_some());
     assert_eq!(replica.status().members.len(), 1);
-    stop([replica]);
-    result.expect_err("the attempt should fail").to_string()
+    stop([replica, joiner]);
+    status
+        .joining
+        .expect("replica should be joining")
+        .to_string()
 }

@@ -95,14 +95,15 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
     let (dir, hub) = (Dir::new("query-panic"), MemoryCluster::new());
-    let builder = builder(&dir, &hub).options(|it| it.digest_interval = Duration::from_millis(20));
+    let builder =
+        builder(&dir, &hub).options(|options| options.digest_interval = Duration::from_millis(20));
     let replica = builder.start(App::default).unwrap();
     assert_eq!(outcome(replica.query_leader("")), Err(ReadError::Panicked));
 
     // Only digest entries advance the index.
     let applied = replica.status().applied;
-    let condition = replica.status_when(move |it| {
-        assert!(it.applied <= applied, "injected panic");
+    let condition = replica.status_when(move |status| {
+        assert!(status.applied <= applied, "injected panic");
         false
     });
     assert!(matches!(outcome(condition), Err(StopReason::Panic(_))));
@@ -135,7 +136,8 @@ fn failing_snapshots_appear_in_the_status() {
     for breaks in [true, false] {
         outcome(replica.propose(Command::BreakSnapshots(breaks))).unwrap();
         assert_eq!(outcome(replica.take_snapshot()).is_err(), breaks);
-        outcome(replica.status_when(move |it| it.snapshot_error.is_some() == breaks)).unwrap();
+        outcome(replica.status_when(move |status| status.snapshot_error.is_some() == breaks))
+            .unwrap();
     }
 }
 
@@ -203,6 +205,10 @@ impl raw::DurableStateMachine for Store {
         Ok(())
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(true)
+    }
+
     fn last_persisted(&self) -> (LogId, LibraryState) {
         Default::default()
     }
@@ -236,5 +242,8 @@ fn digests_and_timers_see_committed_state() {
         state.apply(&entry).unwrap();
     }
     assert!(state.machine.has_woken);
-    assert_eq!(state.take_digest_report().map(|it| it.digest), Some(2));
+    assert_eq!(
+        state.take_digest_report().map(|report| report.digest),
+        Some(2)
+    );
 }

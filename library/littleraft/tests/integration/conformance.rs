@@ -1,8 +1,14 @@
 //! Tests for the state machine checks in `littleraft::testing`.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fs;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use littleraft::raw::{
+    Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
+};
 use littleraft::testing::{self, Violation};
 use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -85,4 +91,129 @@ fn unencodable_response_is_detected() {
         "a response",
         "command 1",
     );
+}
+
+/// The behavior of a [`Store`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Design {
+    StoresInCommit,
+    StoresInApply,
+    /// Stores in `apply`, but does not implement `applied_index`.
+    Undeclared,
+    /// Considers itself empty until a position has been committed.
+    EmptyUntilCommit,
+    NeverEmpty,
+}
+
+/// A counter in a file.
+#[derive(Debug)]
+struct Store {
+    file: PathBuf,
+    design: Design,
+    record: Record,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Record {
+    total: u64,
+    applied: u64,
+    /// The index, the term and the library's state.
+    committed: (u64, u64, Vec<u8>),
+}
+
+impl Store {
+    fn open(dir: &Path, design: Design) -> io::Result<Self> {
+        let file = dir.join("record");
+        let record = match fs::read(&file) {
+            Ok(bytes) => serde_json::from_slice(&bytes)?,
+            Err(_) => Record::default(),
+        };
+        Ok(Self {
+            file,
+            design,
+            record,
+        })
+    }
+
+    fn save(&self) -> io::Result<()> {
+        fs::write(&self.file, serde_json::to_vec(&self.record)?)
+    }
+}
+
+impl PartialEq for Store {
+    fn eq(&self, other: &Self) -> bool {
+        self.record.total == other.record.total
+    }
+}
+
+impl RawStateMachine for Store {
+    type Kind = Durable;
+    type Command = u64;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<u64> = Encoding::MESSAGE_PACK;
+
+    fn apply(&mut self, add: u64, context: &Context) -> io::Result<u64> {
+        self.record.total += add;
+        self.record.applied = context.index;
+        if matches!(self.design, Design::StoresInApply | Design::Undeclared) {
+            self.save()?;
+        }
+        Ok(self.record.total)
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&self.record.total)?)
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        (self.record.total, self.record.applied) = (serde_json::from_reader(snapshot)?, 0);
+        Ok(())
+    }
+}
+
+impl DurableStateMachine for Store {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
+        self.record.committed = (position.index, position.term, library.0.to_vec());
+        self.save()
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        let (index, term, library) = self.record.committed.clone();
+        (LogId::new(index, term), LibraryState(library.into()))
+    }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(match self.design {
+            Design::EmptyUntilCommit => self.record.committed.0 == 0,
+            Design::NeverEmpty => false,
+            _ => self.record.total == 0,
+        })
+    }
+
+    fn applied_index(&self) -> Option<u64> {
+        (self.design == Design::StoresInApply).then_some(self.record.applied)
+    }
+}
+
+fn check_store(design: Design) -> Result<(), Violation> {
+    let dir = tempfile::tempdir().unwrap();
+    testing::durable_state_machine(dir.path(), |dir| Store::open(dir, design), [0, 1, 2])
+}
+
+#[test]
+fn store_may_commit_in_apply_only_with_an_applied_index() {
+    check_store(Design::StoresInCommit).unwrap();
+    check_store(Design::StoresInApply).unwrap();
+    let checked = check_store(Design::Undeclared);
+    assert_broken(checked, "`applied_index`", "states differ at command 1");
+}
+
+#[test]
+fn wrong_is_empty_is_detected() {
+    let checked = check_store(Design::EmptyUntilCommit);
+    assert_broken(checked, "`is_empty`", "true for the state after command 1");
+    let checked = check_store(Design::NeverEmpty);
+    assert_broken(checked, "`is_empty`", "false for a new store");
 }

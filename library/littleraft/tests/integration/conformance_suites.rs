@@ -18,6 +18,9 @@ use littleraft_node::WalStorage;
 
 use crate::common::{Dir, Journal, members};
 
+#[path = "conformance_kv.rs"]
+mod kv;
+
 #[test]
 fn built_in_implementations_pass() {
     let memory = MemoryStorage::new();
@@ -62,19 +65,28 @@ struct Wrong(MemoryStorage, Mistake);
 #[derive(Clone, Copy, PartialEq)]
 enum Mistake {
     ForgetsVotes,
-    CountsNoStarts,
+    ForgetsCluster,
+    ForgetsFirstBase,
     AppendsBackwards,
 }
 
 impl Storage for Wrong {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let mut opened = Storage::open(&mut self.0, bootstrap)?;
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        let mut opened = Storage::open(&mut self.0, new)?;
         match self.1 {
             Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,
-            Mistake::CountsNoStarts => opened.identity.incarnation = 1,
-            Mistake::AppendsBackwards => {}
+            Mistake::ForgetsFirstBase if opened.restored.base.position.index == 0 => {
+                opened.restored.base = Default::default();
+            }
+            _ => {}
         }
         Ok(opened)
+    }
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        match self.1 {
+            Mistake::ForgetsCluster => Ok(()),
+            _ => self.0.set_identity(identity),
+        }
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         match self.1 {
@@ -97,10 +109,11 @@ impl Storage for Wrong {
 fn faulty_storage_is_detected() {
     for (mistake, requirement, found) in [
         (Mistake::ForgetsVotes, "survive a restart", "vote"),
+        (Mistake::ForgetsCluster, "`set_identity`", "cluster: 0"),
         (
-            Mistake::CountsNoStarts,
-            "increases durably",
-            "was 1 and is now",
+            Mistake::ForgetsFirstBase,
+            "a base at index 0",
+            "members: []",
         ),
         (
             Mistake::AppendsBackwards,
@@ -157,11 +170,11 @@ fn transport_that_drops_snapshots_is_detected() {
     assert_detected(checked, "receives a snapshot", "");
 }
 
-/// A nondeterministic state machine, which responds with its instance number.
+/// A nondeterministic state machine, which responds with its serial number.
 #[derive(Debug)]
 struct Nondeterministic(u64);
 
-/// All instances compare equal, because the instance number is not part of the replicated state.
+/// All values compare equal, because the serial number is not part of the replicated state.
 impl PartialEq for Nondeterministic {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -1,12 +1,11 @@
 //! Tests for replicas that run on a copy of a data directory. Copying a data directory is
-//! unsupported, but the copy must be detected and must not stop the cluster.
+//! unsupported, and is not detected in general, but it must not stop the cluster.
 
-use std::fs;
 use std::path::Path;
 
 use crate::common::{
-    Dir, Journal, Watchdog, check_term, check_without_stall, members, outcome, stop, test_builder,
-    timing, until,
+    Dir, Journal, Watchdog, await_entry, check_term, check_without_stall, copy_dir, members,
+    outcome, stop, test_builder, timing, until,
 };
 use littleraft::status::State;
 use littleraft::{Builder, Replica};
@@ -14,19 +13,6 @@ use littleraft::{Builder, Replica};
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
     let builder = test_builder::<Journal>(id).members(members.to_vec());
     builder.data_dir(dir).timing(timing())
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("temp dir should be writable");
-    for entry in fs::read_dir(from).expect("directory should be readable") {
-        let entry = entry.expect("directory should be readable");
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() {
-            copy(&from, &to);
-        } else {
-            fs::copy(&from, &to).expect("temp dir should be writable");
-        }
-    }
 }
 
 /// A leader with two followers. The directory `copy` is a copy of the first follower's data
@@ -42,7 +28,7 @@ struct Three {
 
 impl Three {
     fn new(name: &str) -> Self {
-        let (bound, dir, members) = (Watchdog::new(), Dir::new(name), members(4));
+        let (watchdog, dir, members) = (Watchdog::new(), Dir::new(name), members(4));
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));
@@ -52,12 +38,13 @@ impl Three {
         };
         let mut cluster: Vec<_> = (1..=3).map(start).collect();
         outcome(cluster[0].propose("a".into())).expect("proposal should succeed");
+        cluster.iter().for_each(await_entry);
         let leader = until("a leader", || cluster[0].status().leader);
         let at = cluster.iter().position(|replica| replica.id() == leader);
         let leader = cluster.remove(at.expect("leader should be a member"));
         let id = cluster[0].id().0;
         stop([cluster.remove(0)]);
-        copy(&dir.0.join(id.to_string()), &dir.0.join("copy"));
+        copy_dir(&dir.0.join(id.to_string()), &dir.0.join("copy"));
         let follower = start(id);
         outcome(follower.propose("b".into())).expect("proposal should succeed");
         Self {
@@ -66,7 +53,7 @@ impl Three {
             other: cluster.remove(0),
             members,
             dir,
-            _watchdog: bound,
+            _watchdog: watchdog,
         }
     }
 
@@ -102,15 +89,11 @@ fn p69_running_copy_does_not_displace_original() {
     stop([three.other.clone()]);
     // The copy listens on an address that is not in the membership.
     let address = &three.members[3].1;
-    let start = || three.copy().listen(address).start(Journal::default);
-    for _ in 0..4 {
-        // Each restart increases the copy's incarnation number, so the number eventually exceeds
-        // the incarnation number of the original replica.
-        let copy = start().expect("replica should start");
-        until("the copy starts campaigning", || {
-            (copy.status().state != State::Follower).then_some(())
-        });
-        outcome(three.leader.propose("c".into())).expect("proposal should succeed");
-        stop([copy]);
-    }
+    let copy = three.copy().listen(address).start(Journal::default);
+    let copy = copy.expect("replica should start");
+    until("the copy starts campaigning", || {
+        (copy.status().state != State::Follower).then_some(())
+    });
+    outcome(three.leader.propose("c".into())).expect("proposal should succeed");
+    stop([copy]);
 }

@@ -19,10 +19,14 @@ struct Changed {
 }
 
 impl Storage for Changed {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let mut opened = Storage::open(&mut self.storage, bootstrap)?;
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        let mut opened = Storage::open(&mut self.storage, new)?;
         (self.change)(&mut opened);
         Ok(opened)
+    }
+
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.storage.set_identity(identity)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
@@ -65,18 +69,12 @@ fn inconsistent_storage_is_rejected_with_field_name() {
         assert_eq!(outcome(replica.propose("more".into())), Ok(count));
     }
     stop([replica]);
-    let cases: [(&str, fn(&mut Opened)); 11] = [
-        ("identity.replica", |opened| {
-            opened.identity.replica = 2.into()
-        }),
+    let cases: [(&str, fn(&mut Opened)); 9] = [
         ("identity.directory_id", |opened| {
             opened.identity.directory_id = 0
         }),
-        ("identity.incarnation", |opened| {
-            opened.identity.incarnation = 0
-        }),
         ("restored.base.membership", |opened| {
-            opened.restored.base.position = LogId::new(2, 1);
+            opened.restored.base = Default::default();
         }),
         ("restored.terms", |opened| {
             opened.restored.last = 5;
@@ -103,6 +101,11 @@ fn inconsistent_storage_is_rejected_with_field_name() {
             other => panic!("{wrong}: {other:?}"),
         }
     }
+    let other = start(&storage, |opened| opened.identity.replica = 2.into());
+    assert!(
+        matches!(other, Err(StartError::OtherReplica { .. })),
+        "{other:?}"
+    );
     let replica = start(&storage, |_| {}).expect("failed starts should not change the storage");
     assert_eq!(outcome(replica.propose("more".into())), Ok(6));
 }
@@ -112,8 +115,12 @@ fn inconsistent_storage_is_rejected_with_field_name() {
 struct Counted(MemoryStorage, Arc<dyn SnapshotFiles>);
 
 impl Storage for Counted {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.0, bootstrap)
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, new)
+    }
+
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.0.set_identity(identity)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

@@ -10,7 +10,8 @@ use littleraft::{Builder, Replica};
 use littleraft_tools::recover::inspect_cluster;
 
 use crate::common::{
-    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Journal, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, timing,
+    until,
 };
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
@@ -23,7 +24,6 @@ fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
 fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     builder(id, members, dir)
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -363,6 +363,7 @@ fn cluster_survives_leader_failure() {
         ),
         Ok(1)
     );
+    cluster.iter().flatten().for_each(await_entry);
     let leader = until("a leader", || {
         cluster.iter().position(|replica| {
             let replica = replica.as_ref().expect("replica should be running");

@@ -12,11 +12,11 @@ use littleraft::raw::{LogId, Stager};
 use littleraft::status::State;
 use littleraft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use littleraft_core::{Config, Member, Membership, Now};
-use littleraft_engine::{ApplyWork, FullSnapshot, Sessions, StartingReplica};
+use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
 use littleraft_node::WalStorage;
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, outcome, stop, test_builder, timing, until};
+use crate::common::{Dir, Watchdog, await_entry, outcome, stop, test_builder, timing, until};
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
@@ -38,7 +38,9 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
             }))
             .expect("replica should start")
     };
-    let (first, second) = (start(1), start(2));
+    let [first, second, third] = [1, 2, 3].map(start);
+    [&first, &second, &third].into_iter().for_each(await_entry);
+    stop([third]);
     let leader = until("a leader", || {
         let leads = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
         [&first, &second].into_iter().find(leads).map(Replica::id)
@@ -91,14 +93,12 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
 }
 
 fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
-    let bootstrap = Identity {
+    let identity = Identity {
         cluster,
         replica: ReplicaId(3),
         directory_id: 1,
-        initial_members: Vec::new(),
-        incarnation: 0,
     };
-    let opened = Storage::open(&mut storage.clone(), &bootstrap);
+    let opened = Storage::open(&mut storage.clone(), &identity);
     opened.expect("storage should open").snapshots.len()
 }
 
@@ -130,14 +130,12 @@ fn durable_state_machine_restarts_after_compaction() {
     assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
-    let bootstrap = Identity {
+    let identity = Identity {
         cluster,
         replica: ReplicaId(1),
         directory_id: 1,
-        initial_members: Vec::new(),
-        incarnation: 0,
     };
-    let log = Storage::open(&mut WalStorage::new(&dir.0), &bootstrap).expect("storage should open");
+    let log = Storage::open(&mut WalStorage::new(&dir.0), &identity).expect("storage should open");
     assert!(
         log.restored.base.position.index > 1,
         "the log was not compacted"
@@ -200,8 +198,11 @@ fn state_ahead_of_its_own_log_is_corruption() {
         matches!(error, StartError::Storage(StorageError::Corrupt(_))),
         "{error}"
     );
-    // A repair replaces the log with an empty one, and keeps the state.
-    stop([start(&dir.0.join("new")).expect("starts")]);
+    let without_log = start(&dir.0.join("new"));
+    assert!(
+        matches!(without_log, Err(StartError::StateWithoutLog)),
+        "{without_log:?}"
+    );
 }
 
 struct UnusedStager;
@@ -221,29 +222,34 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
         directory_id: Some(1),
         ..Member::voter(1, "")
     };
-    let bootstrap = Identity {
-        cluster: 1,
+    let identity = Identity {
+        cluster: 0,
         replica: member.id,
         directory_id: 1,
-        initial_members: vec![member.clone()],
-        incarnation: 0,
+    };
+    let first = SnapshotMeta {
+        membership: Membership {
+            cluster: 1,
+            ..Membership::initial([member])
+        },
+        ..SnapshotMeta::default()
     };
     let start = || {
         let mut machine = Counter::open(&disk);
         machine.stager = Some(Arc::new(UnusedStager));
         let (storage, now) = (Box::new(storage.clone()), Now::default());
-        let opening = StartingReplica::open(storage, &bootstrap, &mut machine, now)?;
-        let config = Config::new(opening.identity());
+        let mut log = OpenLog::open(storage, &identity)?;
+        if log.opened.identity.cluster == 0 {
+            log.enter(1, &first)?;
+        }
+        let opening = StartingReplica::restore(log, &mut machine)?;
+        let config = Config::new(opening.identity(), 1);
         opening.begin(machine, config, Default::default(), Default::default(), now)
     };
     let (_, mut workers) = start().expect("starts");
     let base = SnapshotMeta {
         position: LogId::new(5, 1),
-        membership: Membership {
-            members: vec![member],
-            ..Membership::default()
-        },
-        ..SnapshotMeta::default()
+        ..first.clone()
     };
     let mut snapshot = FullSnapshot {
         sessions: Sessions::default().to_bytes(),

@@ -59,7 +59,6 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
         let builder = builder.observer(events.listener(*id));
         builder
             .start(Journal::default)
-            .and_then(await_start)
             .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
@@ -102,7 +101,6 @@ fn panicking_observer_does_not_stop_replica() {
         });
         builder
             .start(Journal::default)
-            .and_then(await_start)
             .expect("replica should start")
     });
     let replicas: Vec<_> = replicas.collect();
@@ -116,8 +114,11 @@ fn panicking_observer_does_not_stop_replica() {
 struct FillableStorage(MemoryStorage, Arc<AtomicBool>);
 
 impl Storage for FillableStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.0, bootstrap)
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.0, new)
+    }
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.0.set_identity(identity)
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         if self.1.load(Ordering::SeqCst) {
@@ -197,7 +198,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
             .status()
             .disconnected
             .into_values()
-            .find(|it| it.contains("refused"))
+            .find(|error| error.contains("refused"))
     });
 }
 

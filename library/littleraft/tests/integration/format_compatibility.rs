@@ -4,7 +4,7 @@
 //! After the first release, the fixtures must never be regenerated. A change that fails
 //! these tests would lose the data of existing clusters, or prevent replicas of different versions
 //! from communicating. Append new kinds of messages to `fixtures/messages.txt`. Until then,
-//! `UPDATE_FIXTURES=1` writes `fixtures/directory.txt` again.
+//! `UPDATE_FIXTURES=1` writes both fixtures again.
 
 use std::collections::HashSet;
 use std::io::{self, Read};
@@ -54,6 +54,8 @@ impl RawStateMachine for Journal {
 }
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory.txt");
+
+const MESSAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/messages.txt");
 
 fn builder(dir: &Path) -> Builder<Journal> {
     test_builder(1)
@@ -165,12 +167,26 @@ fn data_directory_fixture_is_readable() {
     assert_eq!(outcome(replica.propose("command 61".into())), Ok(61));
 }
 
+fn write_message_fixture() {
+    let describe = |message: Message| {
+        let body = format!("{:?}", message.body);
+        let name = String::from_iter(body.chars().take_while(|char| char.is_alphabetic()));
+        let bytes = String::from_iter(message.to_bytes().iter().map(|byte| format!("{byte:02x}")));
+        format!("{name}\n{}\n{bytes}\n", values_of(&message))
+    };
+    let messages = Vec::from_iter(crate::message_examples::messages().map(describe));
+    fs::write(MESSAGES, messages.join("\n")).expect("writes");
+}
+
 /// Each message has three lines: its name, its values, and its bytes.
 #[test]
 fn message_fixtures_round_trip() {
+    if env::var_os("UPDATE_FIXTURES").is_some() {
+        write_message_fixture();
+    }
     let mut kinds = HashSet::new();
     let mut envelope = Bytes::new();
-    for kept in include_str!("../fixtures/messages.txt").split("\n\n") {
+    for kept in fs::read_to_string(MESSAGES).expect("reads").split("\n\n") {
         let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {kept}");
         };
@@ -196,8 +212,8 @@ fn message_fixtures_round_trip() {
 const NEWER_KINDS: [u8; 0] = [];
 
 /// The size of the header that precedes a message's kind. The header consists of the format
-/// version, seven integers, the instance id and one optional integer.
-const ENVELOPE_BYTES: usize = 1 + 7 * 8 + 25 + 9;
+/// version and seven integers.
+const ENVELOPE_BYTES: usize = 1 + 7 * 8;
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {

@@ -1,92 +1,214 @@
-//! Replicas that start before their cluster is known.
-
-use std::fs;
-use std::net::SocketAddr;
+//! Replicas that start before their cluster is known, and are then initialized or added.
 
 use littleraft::Replica;
-use littleraft::cluster::{MemberChange, ReplicaId};
-use littleraft::error::{MembersError, ProposeError};
+use littleraft::cluster::MemberChange;
+use littleraft::error::{
+    JoinError, JoinRejection, MembersError, ProposeError, ReadError, StartError, TransferError,
+};
+use littleraft::request::ProposeOptions;
+use littleraft::testing::Partition;
+use littleraft_core::join::JoinOutcome;
+use littleraft_core::message::Body;
+use littleraft_tools::recover::{Recovery, recover_cluster};
 
-use crate::common::{Dir, Journal, members, outcome, stop, test_builder, timing, until};
+use crate::common::filter::Filter;
+use crate::common::hosts::{
+    FIRST, Hosts, SHORT_TIMEOUT, await_healthy, await_joining, await_rejection, commands,
+    with_short_timeout, with_token,
+};
+use crate::common::{Journal, await_entry, outcome, stop};
 
-struct Hosts(Dir, Vec<(u64, String)>);
-
-impl Hosts {
-    fn new() -> Self {
-        Self(Dir::new("idle"), members(4))
-    }
-
-    fn address(&self, id: u64) -> SocketAddr {
-        self.1[id as usize - 1].1.parse().unwrap()
-    }
-
-    fn start(&self, id: u64, token: &str) -> Replica<Journal> {
-        let builder = test_builder(id).data_dir(self.0.0.join(id.to_string()));
-        let builder = builder.idle(self.address(id)).timing(timing());
-        builder
-            .bootstrap(|it| it.token = token.into())
-            .start(Journal::default)
-            .unwrap()
-    }
+/// Forms a cluster of three idle replicas, and waits until all have applied the first command.
+fn initialized(hosts: &Hosts) -> [Replica<Journal>; 3] {
+    let replicas = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
+    outcome(replicas[0].initialize(hosts.members(3))).unwrap();
+    assert_eq!(outcome(replicas[0].propose(FIRST.into())), Ok(1));
+    replicas.iter().for_each(await_healthy);
+    replicas
 }
 
 #[test]
-fn idle_replica_rejects_requests_and_can_be_stopped() {
+fn request_on_an_idle_replica_times_out_with_a_reason() {
     let hosts = Hosts::new();
-    let replica = hosts.start(1, "");
+    let replica = hosts.start(with_short_timeout(hosts.idle(1)));
+    let proposed = outcome(replica.propose("a".into()));
+    assert_eq!(proposed, Err(ProposeError::NoLeader));
+    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::NoLeader));
+    let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
     assert_eq!(
-        outcome(replica.propose("a".into())),
-        Err(ProposeError::NoLeader)
+        outcome(replica.change_members(change)),
+        Err(MembersError::NoLeader)
     );
+    assert_eq!(
+        outcome(replica.transfer_leadership(None)),
+        Err(TransferError::NoLeader)
+    );
+    assert_eq!(replica.status().joining, Some(JoinError::Idle));
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 
 #[test]
-fn idle_replica_accepts_only_a_cluster_with_its_token() {
-    let hosts = Hosts::new();
-    let [first, second, foreign] =
-        [(1, "a"), (2, "a"), (3, "b")].map(|(id, token)| hosts.start(id, token));
-    outcome(first.initialize()).unwrap();
-    outcome(first.change_members(MemberChange::new().add_learner(3, hosts.address(3)))).unwrap();
-    let change = MemberChange::new()
-        .add(2, hosts.address(2))
-        .set_metadata(2, "https://two");
-    outcome(first.change_members(change)).unwrap();
-    assert_eq!(outcome(second.propose("a".into())), Ok(1));
-    let members = second.status().membership();
-    assert_eq!(
-        members.member(ReplicaId(2)).unwrap().metadata,
-        "https://two"
-    );
+fn initialize_on_any_member_bootstraps_all() {
+    Hosts::on_each_transport(|hosts| {
+        let [first, second, third] = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
+        let proposed = second.propose(FIRST.into());
+        outcome(third.initialize(hosts.members(3))).unwrap();
+        assert_eq!(outcome(proposed), Ok(1));
 
-    // The other replica has been pinged for longer, and can still start its own cluster.
-    outcome(foreign.initialize()).unwrap();
-    assert_eq!(outcome(foreign.propose("b".into())), Ok(1));
-    assert_ne!(foreign.status().cluster_id, first.status().cluster_id);
-
-    let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
-    assert!(matches!(
-        outcome(first.change_members(change)),
-        Err(MembersError::TooLarge { .. })
-    ));
+        // The call has no effect on a member.
+        await_healthy(&first);
+        outcome(first.initialize(hosts.members(1))).unwrap();
+        assert_eq!(commands(&first), [FIRST]);
+        assert_eq!(first.status().members.len(), 3);
+    });
 }
 
 #[test]
-fn wiped_member_that_is_initialized_again_rejoins() {
+fn wrong_initial_members_can_be_corrected() {
     let hosts = Hosts::new();
-    let [first, second, _third] = [1, 2, 3].map(|id| hosts.start(id, ""));
-    outcome(first.initialize()).unwrap();
-    for id in [2, 3] {
-        outcome(first.change_members(MemberChange::new().add(id, hosts.address(id)))).unwrap();
-    }
-    assert_eq!(outcome(second.propose("a".into())), Ok(1));
-    stop([first]);
-    fs::remove_dir_all(hosts.0.0.join("1")).unwrap();
+    let [first, second] = [1, 2].map(|id| hosts.start(hosts.idle(id)));
+    let error = outcome(second.initialize(hosts.members(1))).unwrap_err();
+    assert!(matches!(error, StartError::NotAMember { .. }), "{error}");
+    drop(second.initialize(hosts.members(3)));
+    await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
+    outcome(second.initialize(hosts.members(2))).unwrap();
+    assert_eq!(second.status().members.len(), 2);
+}
 
-    let first = hosts.start(1, "");
-    outcome(first.initialize()).unwrap();
-    let commands = until("a read", || {
-        outcome(first.read(|it| it.commands.clone())).ok()
-    });
-    assert_eq!(commands, ["a"]);
+/// The application calls `initialize` at every start, and its peers are unreachable at first.
+#[test]
+fn initialize_after_a_lost_volume_rejoins() {
+    let (hosts, partition) = (Hosts::new(), Partition::default());
+    let [first, second, _third] = initialized(&hosts);
+    stop([first]);
+    hosts.wipe(1);
+
+    partition.cut_off();
+    let first = hosts.start(hosts.idle(1).partition(&partition));
+    let initialized = first.initialize(hosts.members(3));
+    let proposed = first.propose("next".into());
+    await_joining(&first, &JoinError::MissingMembers(vec![2.into(), 3.into()]));
+    partition.heal();
+    outcome(initialized).unwrap();
+    assert_eq!(outcome(proposed), Ok(2));
+    assert_eq!(commands(&second), [FIRST, "next"]);
+}
+
+/// The application generates its id at the first start, so it has a new one after a lost volume.
+#[test]
+fn initialize_with_a_new_id_starts_no_second_cluster() {
+    let hosts = Hosts::new();
+    let [first, second, _third] = initialized(&hosts);
+    stop([first]);
+    hosts.wipe(1);
+
+    let fourth = hosts.start(hosts.on(1, 4).idle(hosts.address(1)));
+    let members = [(4, 1), (2, 2), (3, 3)].map(|(id, host)| (id, hosts.address(host)));
+    let initialized = fourth.initialize(members);
+    await_rejection(&fourth, &JoinRejection::AddressOf(1.into()));
+    assert_eq!(fourth.status().cluster_id, 0);
+
+    // The remedy that the rejection names.
+    outcome(second.change_members(MemberChange::new().replace(1, 4, hosts.address(1)))).unwrap();
+    outcome(initialized).unwrap();
+    assert_eq!(commands(&fourth), [FIRST]);
+}
+
+/// A setup command initializes the first replica and exits. The service starts later.
+#[test]
+fn stop_after_initialize_does_not_prevent_additions() {
+    let hosts = Hosts::new();
+    let start = |id| hosts.start(with_token(hosts.idle(id), "production"));
+    let first = start(1);
+    outcome(first.initialize(hosts.members(1))).unwrap();
+    stop([first]);
+
+    let [first, second] = [1, 2].map(start);
+    outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
+    assert_eq!(outcome(second.propose("a".into())), Ok(1));
+}
+
+/// Only the founder has entered the cluster when all replicas stop.
+#[test]
+fn stop_during_a_bootstrap_needs_no_second_initialize() {
+    let hosts = Hosts::new();
+    let accepts_nobody = |body: &Body| !matches!(body, Body::JoinReply(reply) if matches!(reply.outcome, JoinOutcome::Accepted(_)));
+    let founder = hosts
+        .idle(1)
+        .cluster(Filter(hosts.hub().link(1), accepts_nobody));
+    let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
+    outcome(replicas[0].initialize(hosts.members(3))).unwrap();
+    assert_eq!(replicas[1].status().cluster_id, 0);
+    stop(replicas);
+
+    let replicas = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
+    assert_eq!(outcome(replicas[2].propose(FIRST.into())), Ok(1));
+    replicas.iter().for_each(await_healthy);
+}
+
+/// The replica's member file still describes the cluster from before the recovery.
+#[test]
+fn emptied_idle_replica_is_added_after_a_recovery() {
+    let hosts = Hosts::new();
+    stop(initialized(&hosts));
+    recover_cluster(hosts.data(1), &Recovery::accept_data_loss()).unwrap();
+    hosts.delete_data(2);
+    let [first, second] = [1, 2].map(|id| hosts.start(hosts.idle(id)));
+    await_rejection(&second, &JoinRejection::NotListed);
+    outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
+    await_healthy(&second);
+}
+
+#[test]
+fn refused_invitation_is_explained_on_both_sides() {
+    let hosts = Hosts::new();
+    let first = hosts.start(with_token(hosts.initial(1, 1), "production"));
+    let second = hosts.start(with_token(hosts.idle(2), "staging"));
+    outcome(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
+
+    let reason = "the cluster has a different token";
+    hosts.await_report(1, &format!("cannot admit replica 2 at host-2: {reason}"));
+    hosts.await_report(
+        2,
+        &format!("replica 1 has not admitted this replica: {reason}"),
+    );
+    await_rejection(&second, &JoinRejection::Token);
+    let options = ProposeOptions::new().timeout(SHORT_TIMEOUT);
+    let error = outcome(second.propose_with("a".into(), options)).unwrap_err();
+    assert!(error.to_string().contains(reason), "{error}");
+
+    // The replica can still start a cluster of its own.
+    outcome(second.initialize([(2, hosts.address(2))])).unwrap();
+    assert_eq!(outcome(second.propose("b".into())), Ok(1));
+    assert_ne!(second.status().cluster_id, first.status().cluster_id);
+}
+
+#[test]
+fn idle_replica_is_added_with_metadata_and_another_spelling_of_its_address() {
+    let hosts = Hosts::tcp();
+    let [first, second] = [hosts.initial(1, 1), hosts.idle(2)].map(|builder| hosts.start(builder));
+    let change = MemberChange::new()
+        .add(2, hosts.address(2).replace("127.0.0.1", "localhost"))
+        .set_metadata(2, "https://two");
+    outcome(first.change_members(change)).unwrap();
+    assert_eq!(outcome(second.propose("a".into())), Ok(1));
+    assert_eq!(second.status().members[1].metadata, "https://two");
+
+    let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
+    let error = outcome(first.change_members(change)).unwrap_err();
+    assert!(matches!(error, MembersError::TooLarge { .. }), "{error}");
+}
+
+/// The cluster's log starts after an import, so each added replica receives a snapshot.
+#[test]
+fn first_command_of_an_added_replica_has_a_known_outcome() {
+    let hosts = Hosts::new();
+    let first = hosts.start_store(hosts.initial(1, 1).import());
+    for id in 2..=5 {
+        let added = hosts.start_store(hosts.idle(id).import());
+        let change = MemberChange::new().add_learner(id, hosts.address(id));
+        outcome(first.change_members(change)).unwrap();
+        await_entry(&added);
+        assert_eq!(outcome(added.propose(1)), Ok(id - 1));
+    }
 }

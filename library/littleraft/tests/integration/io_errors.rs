@@ -76,6 +76,10 @@ impl DurableStateMachine for Faulty {
         self.0.commit(upto, library)
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        self.0.is_empty()
+    }
+
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.0.last_persisted()
     }

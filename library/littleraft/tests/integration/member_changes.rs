@@ -5,8 +5,9 @@ use littleraft::cluster::{MemberChange, Membership};
 use littleraft::error::{MembersError, StopReason};
 use littleraft::storage::{MemoryStorage, Storage};
 
+use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, test_builder, timing, until,
+    Dir, Journal, TestCluster, await_start, members, outcome, stop, test_builder, timing, until,
 };
 
 fn voters(membership: &Membership) -> Vec<u64> {
@@ -15,16 +16,11 @@ fn voters(membership: &Membership) -> Vec<u64> {
 
 /// Starts a new replica, which becomes a member once it is added.
 fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
-    let cluster = test_cluster.at(test_cluster.leader()).status().cluster_id;
-    let builder = test_builder(id)
-        .members([(id, id.to_string())])
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
-        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster));
+    let builder = test_builder(id).idle(id);
     let builder = builder.storage(MemoryStorage::new()).timing(timing());
     let builder = builder.cluster(test_cluster.hub.link(id));
     builder
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -61,6 +57,50 @@ fn replacement_swaps_voters_in_one_step() {
     }
 }
 
+/// A host with a new disk gets a new id, but keeps its address.
+#[test]
+fn replacement_keeps_the_address() {
+    let changes: [fn(&str) -> MemberChange; 2] = [
+        |address| MemberChange::new().replace(3, 4, address),
+        |address| MemberChange::new().remove(3).add(4, address),
+    ];
+    for change in changes {
+        let (hosts, old) = (Hosts::new(), 3);
+        let [first, _second, third] = hosts.three();
+        stop([third]);
+        hosts.wipe(old);
+        let fourth = hosts.start(hosts.on(old, 4).idle(hosts.address(old)));
+        let members = outcome(first.change_members(change(hosts.address(old)))).unwrap();
+        assert_eq!(voters(&members), [1, 2, 4]);
+        await_healthy(&fourth);
+    }
+}
+
+#[test]
+fn promotion_waits_for_the_learner() {
+    let hosts = Hosts::new();
+    let first = hosts.start(hosts.initial(1, 1));
+    for id in [2, 3] {
+        let change = MemberChange::new().add_learner(id, hosts.address(id));
+        outcome(first.change_members(change)).unwrap();
+    }
+    let promote = |id: u64| MemberChange::new().promote(id);
+    outcome(first.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
+    let [second, third] = [2, 3].map(|id| first.change_members(promote(id)));
+    let _learners = [2, 3].map(|id| hosts.start(hosts.joining(id, 1)));
+    assert!(outcome(second).unwrap().is_voter(2.into()));
+    assert!(outcome(third).unwrap().is_voter(3.into()));
+}
+
+#[test]
+fn status_reports_whether_the_others_form_a_majority() {
+    let hosts = Hosts::new();
+    let [first, _second, third] = hosts.three();
+    await_status(&first, |status| status.others_form_majority);
+    stop([third]);
+    await_status(&first, |status| !status.others_form_majority);
+}
+
 #[test]
 fn follower_can_remove_itself() {
     let test_cluster = TestCluster::new(3);
@@ -91,11 +131,8 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         .start(Journal::default)
         .and_then(await_start);
     let replica = replica.expect("replica should start");
-    let version = until("the data directory is bound", || {
-        let status = replica.status();
-        let is_bound = status.members[0].directory_id.is_some();
-        is_bound.then_some(status.members_version)
-    });
+    outcome(replica.read(|_| ())).expect("read should succeed");
+    let version = replica.status().members_version;
     let bad_address = |address: &str| {
         let address = address.into();
         MembersError::BadAddress { address }

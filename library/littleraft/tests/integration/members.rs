@@ -12,7 +12,7 @@ use littleraft::error::{ProposeError, StopReason};
 use littleraft::status::State;
 
 use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Journal, TestCluster, await_entry, members, outcome, test_builder, timing, until,
 };
 
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
@@ -20,18 +20,15 @@ fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal>
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start")
 }
 
-fn join(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = test_builder(id)
-        .members(members.to_vec())
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+fn idle(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
+    let own = members.iter().find(|member| member.0 == id);
+    let builder = test_builder(id).idle(&own.expect("replica should be listed").1);
     let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
     builder
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -46,12 +43,6 @@ fn voters(replica: &Replica<Journal>) -> Vec<u64> {
     voters.map(|member| member.id.0).collect()
 }
 
-fn leader(cluster: &[&Replica<Journal>]) -> ReplicaId {
-    until("a leader", || {
-        cluster.iter().find_map(|replica| replica.status().leader)
-    })
-}
-
 /// Five initial members are replaced by five new replicas, one at a time, under load. No initial
 /// member remains at the end.
 #[test]
@@ -64,10 +55,10 @@ fn all_members_are_replaced_under_load() {
         .iter()
         .map(|(id, _)| bootstrap(*id, &members, &dir.0))
         .collect();
-    leader(&cluster.iter().collect::<Vec<_>>());
+    cluster.iter().for_each(await_entry);
 
     members.push(everybody[COUNT].clone());
-    let newest = join(COUNT as u64 + 1, &members, &dir.0);
+    let newest = idle(COUNT as u64 + 1, &members, &dir.0);
     cluster.push(newest.clone());
     let stop = Arc::new(AtomicBool::new(false));
     let load = {
@@ -87,7 +78,7 @@ fn all_members_are_replaced_under_load() {
         members.remove(0);
         if let Some(next) = everybody.get(old + COUNT) {
             members.push(next.clone());
-            cluster.push(join(next.0, &members, &dir.0));
+            cluster.push(idle(next.0, &members, &dir.0));
         }
     }
     stop.store(true, Ordering::Relaxed);
@@ -112,7 +103,7 @@ fn all_members_are_replaced_under_load() {
     // Each replica has stored its identity and its cluster id, so the replicas can restart even
     // though no initial member remains.
     crate::common::stop(cluster);
-    let cluster: Vec<_> = ids.iter().map(|id| join(*id, &members, &dir.0)).collect();
+    let cluster: Vec<_> = ids.iter().map(|id| idle(*id, &members, &dir.0)).collect();
     assert_eq!(voters(&cluster[0]), ids);
     outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
 }
@@ -166,14 +157,7 @@ fn invalid_changes_are_rejected_with_reason() {
     let cluster = TestCluster::stable(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
-    let version = until("the data directories are bound", || {
-        let status = cluster.at(follower).status();
-        let bound = status
-            .members
-            .iter()
-            .all(|member| member.directory_id.is_some());
-        bound.then_some(status.members_version)
-    });
+    let version = cluster.at(leader).status().members_version;
     let soon = || MemberChange::new().timeout(Duration::from_secs(5));
     let alike = littleraft::config::Timing {
         heartbeat: Duration::from_secs(1),
@@ -233,33 +217,6 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
         let uses_it = || (replica.status().timing == slow).then_some(());
         until("all replicas use the new timing", uses_it);
     }
-}
-
-/// The replica that has moved is still configured with the original list of initial members,
-/// because that list identifies the cluster.
-#[test]
-fn initial_member_moves_to_new_address() {
-    let dir = Dir::new("moved");
-    let mut initial_members = members(4);
-    let (_, there) = initial_members
-        .pop()
-        .expect("member list should not be empty");
-    let bootstrap = |id: &u64| bootstrap(*id, &initial_members, &dir.0);
-    let [first, second, third] = [1, 2, 3].map(|id| bootstrap(&id));
-    leader(&[&first, &second, &third]);
-    stop([third]);
-    let change = MemberChange::new().set_address(3, &there);
-    outcome(first.change_members(change)).expect("a majority should be up");
-    outcome(second.propose("x".into())).expect("proposal should succeed");
-    let third = test_builder(3)
-        .members(initial_members.clone())
-        .listen(&there);
-    let third = third.data_dir(dir.0.join("3")).timing(timing());
-    let third = third
-        .start(Journal::default)
-        .and_then(await_start)
-        .expect("replica should start");
-    assert_eq!(commands(&third), ["x"]);
 }
 
 #[test]

@@ -98,6 +98,10 @@ impl DurableStateMachine for Streaming {
         Ok(())
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(true)
+    }
+
     fn last_persisted(&self) -> (LogId, LibraryState) {
         self.1.clone()
     }

@@ -1,6 +1,6 @@
 //! A partially received snapshot survives a restart of the built-in storage.
 
-use littleraft::cluster::{ReplicaId, Witness};
+use littleraft::cluster::{MemberId, ReplicaId, Witness};
 use littleraft::raw::{Bytes, LogId, Snapshot};
 use littleraft::storage::{Identity, SnapshotMeta, Storage};
 use littleraft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
@@ -8,17 +8,17 @@ use littleraft_engine::{EngineInput, FileWork, FileWorker, FullSnapshot};
 use littleraft_node::WalStorage;
 
 const AT: LogId = LogId { term: 1, index: 5 };
-const LEADER: ReplicaId = ReplicaId(2);
-const NEXT_LEADER: ReplicaId = ReplicaId(3);
+const LEADER: u64 = 2;
+const NEXT_LEADER: u64 = 3;
 
-fn take(store: &mut FileWorker, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
-    match store.run::<Witness>(FileWork::Chunk(from, chunk.into())) {
+fn take(store: &mut FileWorker, from: u64, chunk: InstallSnapshot) -> SnapshotOutcome {
+    match store.run::<Witness>(FileWork::Chunk(MemberId::new(from, from), chunk.into())) {
         EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the chunk to be stored"),
     }
 }
 
-fn whole(state: &str) -> Vec<u8> {
+fn encode(state: &str) -> Vec<u8> {
     let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
     let sessions = Bytes::new();
     let written = FullSnapshot { sessions, view }.write_to(&mut stream);
@@ -26,7 +26,7 @@ fn whole(state: &str) -> Vec<u8> {
     stream
 }
 
-fn kept(stream: &[u8]) -> Content {
+fn stored(stream: &[u8]) -> Content {
     let trailer = stream.last_chunk().expect("stream should have a trailer");
     Content::Stored {
         length: stream.len() as u64,
@@ -63,8 +63,8 @@ fn query(chunk: &InstallSnapshot) -> InstallSnapshot {
 fn partial_snapshot_is_resumed_unless_corrupt() {
     let dir = std::env::temp_dir().join(format!("little-raft-part-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
-    let stream = whole("a state");
-    let content = kept(&stream);
+    let stream = encode("a state");
+    let content = stored(&stream);
     let (first, rest) = (
         chunk(content, &stream, 0..9),
         chunk(content, &stream, 9..stream.len()),
@@ -75,8 +75,6 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             cluster: 1,
             replica: ReplicaId(1),
             directory_id: 1,
-            initial_members: Vec::new(),
-            incarnation: 0,
         });
         opened.expect("storage should open");
         (
@@ -84,7 +82,7 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             storage,
         )
     };
-    for (rots, expected) in [
+    for (is_corrupt, expected) in [
         (true, SnapshotOutcome::Rejected),
         (false, SnapshotOutcome::Received),
     ] {
@@ -94,8 +92,8 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
             SnapshotOutcome::Stored(9)
         );
         drop((store, storage));
-        if rots {
-            rot(&dir);
+        if is_corrupt {
+            corrupt(&dir);
         }
         let (mut store, _storage) = restart();
         let outcome = take(&mut store, NEXT_LEADER, query(&rest));
@@ -111,7 +109,7 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
     let _ = std::fs::remove_dir_all(&dir);
 }
 
-fn rot(dir: &std::path::Path) {
+fn corrupt(dir: &std::path::Path) {
     let files = std::fs::read_dir(dir.join("snapshots")).expect("directory should be readable");
     let mut files = files.map(|file| file.expect("directory should be readable").path());
     let part = files.find(|file| file.extension() == Some("part".as_ref()));

@@ -71,7 +71,11 @@ fn corrected_binary_continues_a_stopped_cluster() {
 
     // The last replica may lose its quorum before it learns that the entry is committed.
     let stopped = until("a majority has stopped", || {
-        let stopped = Vec::from_iter(replicas.iter().filter(|it| it.status().stopped.is_some()));
+        let stopped = Vec::from_iter(
+            replicas
+                .iter()
+                .filter(|replica| replica.status().stopped.is_some()),
+        );
         (stopped.len() >= 2).then_some(stopped)
     });
     let index = poison_index(stopped[0]);
@@ -119,6 +123,10 @@ impl RawStateMachine for Fragile {
 impl DurableStateMachine for Fragile {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         self.0.commit(upto, library)
+    }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        self.0.is_empty()
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use littleraft::Replica;
 use littleraft::cluster::{Codec, MemberChange, ReplicaId, Role};
-use littleraft::raw::{Bytes, LogId, RawStateMachine};
+use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
 use littleraft::status::State;
 use littleraft::storage::{Identity, Opened, SnapshotMeta, Storage};
 use littleraft_node::WalStorage;
@@ -13,8 +13,11 @@ use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::common::durable::{Counter, Disk};
+use crate::common::hosts::Hosts;
+use crate::common::store::{Mode, total};
 use crate::common::{
-    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Journal, Watchdog, await_entry, copy_dir, members, outcome, stop, test_builder, timing,
+    until,
 };
 
 type Members = [(u64, String)];
@@ -31,7 +34,6 @@ fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: 
     builder
         .timing(timing())
         .start_any(crate::common::prepared(machine))
-        .and_then(await_start)
         .expect("replica should start")
 }
 
@@ -56,6 +58,14 @@ fn leads<M: RawStateMachine>(replica: &Replica<M>) {
     });
 }
 
+fn counter_at(position: LogId) -> Counter {
+    let mut counter = Counter::open(&Disk::default());
+    counter
+        .commit(position, &Default::default())
+        .expect("commit should succeed");
+    counter
+}
+
 fn accept() -> Recovery {
     Recovery::accept_data_loss()
 }
@@ -69,6 +79,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     let everybody = members(4);
     let old = &everybody[..3];
     let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, old, &at)).collect();
+    test_cluster.iter().for_each(await_entry);
     let mut acknowledged = Vec::new();
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
@@ -138,21 +149,17 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
     stop(back);
 
     // A new member can join as usual, and so can an old member whose data directory was wiped.
-    let mut known = vec![old[0].clone(), everybody[3].clone()];
+
     let mut joined = Vec::new();
     for id in [4, 2] {
         if id == 2 {
             fs::remove_dir_all(dir(&at, 2)).expect("delete should succeed");
-            known.push(old[1].clone());
         }
-        let builder = test_builder::<Journal>(id)
-            .members(known.clone())
-            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+        let builder = test_builder::<Journal>(id).idle(&everybody[id as usize - 1].1);
         let builder = builder.data_dir(dir(&at, id)).timing(timing());
         joined.push(
             builder
                 .start(Journal::default)
-                .and_then(await_start)
                 .expect("replica should start"),
         );
         let address = everybody[id as usize - 1].1.clone();
@@ -169,13 +176,10 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
 
     // The members keep their state after a restart with the same settings.
     let first = journal(1, old, &at);
-    let builder = test_builder::<Journal>(4)
-        .members(known)
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let builder = test_builder::<Journal>(4).idle(&everybody[3].1);
     let builder = builder.data_dir(dir(&at, 4)).timing(timing());
     let fourth = builder
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start");
     assert_eq!(commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
@@ -190,6 +194,7 @@ fn recovery_commits_uncommitted_entries() {
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    test_cluster.iter().for_each(await_entry);
     // The leader must not step down between losing its followers and appending the last entry.
     let mut patient = timing();
     patient.election = std::time::Duration::from_secs(5);
@@ -221,15 +226,13 @@ fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
     let cluster = inspect_cluster(dir(at, id))
         .expect("inspection should succeed")
         .cluster;
-    let bootstrap = Identity {
+    let identity = Identity {
         cluster,
         replica: ReplicaId(id),
         directory_id: 1,
-        initial_members: Vec::new(),
-        incarnation: 0,
     };
     let mut storage = WalStorage::new(dir(at, id));
-    let opened = storage.open(&bootstrap).expect("storage should open");
+    let opened = storage.open(&identity).expect("storage should open");
     (storage, opened)
 }
 
@@ -260,6 +263,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
     let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    test_cluster.iter().for_each(await_entry);
     outcome(test_cluster[0].propose("early".into())).expect("proposal should succeed");
     until("the third replica has the command", || {
         (commands(&test_cluster[2]).len() == 1).then_some(())
@@ -315,6 +319,7 @@ fn durable_state_machine_resumes_with_new_membership() {
         bootstrap(id, &everybody, &at, machine)
     };
     let test_cluster: Vec<_> = (1..=3).map(start).collect();
+    test_cluster.iter().for_each(await_entry);
     for total in 1..=70 {
         assert_eq!(outcome(test_cluster[2].propose("+1".into())), Ok(total));
     }
@@ -326,13 +331,15 @@ fn durable_state_machine_resumes_with_new_membership() {
     // anything.
     let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
     let beyond = LogId::new(survivor.last.index + 5, survivor.last.term);
-    let error = recover_cluster(dir(&at, 3), &accept().machine_at(beyond));
+    let error = recover_cluster(dir(&at, 3), &accept().machine(&counter_at(beyond)));
     let error = error.expect_err("recovery should fail").to_string();
     let said = format!("the state machine is at {beyond}, which does not match");
     assert!(error.contains(&said), "{error}");
     assert_eq!(inspect_cluster(dir(&at, 3)).expect("again"), survivor);
 
-    let recovery = accept().machine_at(position).first_command("+1");
+    let recovery = accept()
+        .machine(&Counter::open(&disks[2]))
+        .first_command("+1");
     for _ in 0..2 {
         recover_cluster(dir(&at, 3), &recovery).expect("recovery should be idempotent");
     }
@@ -357,11 +364,8 @@ fn rejection(at: &Path) -> String {
     let error = recover_cluster(at, &accept()).expect_err("recovery should fail");
     let said = error.to_string();
     match &looked {
-        // These errors apply only to the recovery, not to the inspection.
-        Ok(()) => assert!(matches!(
-            error,
-            RecoverError::Alone { .. } | RecoverError::NotAMember { .. }
-        )),
+        // This error applies only to the recovery, not to the inspection.
+        Ok(()) => assert!(matches!(error, RecoverError::Alone { .. })),
         Err(error) => assert_eq!(error.to_string(), said),
     }
     said
@@ -387,21 +391,12 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     let said = rejection(&dir(&at, 1));
     assert!(said.contains("is already the only voter"), "{said}");
 
-    let builder = test_builder::<Journal>(2)
-        .members(everybody[..2].to_vec())
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let builder = builder
-        .data_dir(dir(&at, 2))
-        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(77));
-    stop([builder
-        .start(Journal::default)
-        .and_then(await_start)
-        .expect("replica should start")]);
+    let idle = test_builder(2).idle(&everybody[1].1).data_dir(dir(&at, 2));
+    stop([idle.start(Journal::default).expect("replica should start")]);
     let said = rejection(&dir(&at, 2));
-    assert!(said.contains("is not a member"), "{said}");
+    assert!(said.contains("2 contains no replica"), "{said}");
 
-    let three = journal(3, &everybody, &at);
-    stop([three]);
+    stop([journal(3, &everybody[2..], &at)]);
     let manifest = dir(&at, 3).join("manifest");
     fs::write(&manifest, "rotten").expect("write should succeed");
     let said = rejection(&dir(&at, 3));
@@ -412,14 +407,68 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let (_watchdog, at, everybody) = (Watchdog::new(), Dir::new("recover-state-ahead"), members(3));
     let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    test_cluster.iter().for_each(await_entry);
     assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));
     outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
     stop(test_cluster);
     let last = inspect_cluster(dir(&at, 3)).expect("inspects").last;
-    let ahead = accept().machine_at(LogId::new(last.index + 1, last.term));
+    let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
     let error = recover_cluster(dir(&at, 3), &ahead).expect_err("recovery should fail");
     assert!(
         matches!(error, RecoverError::StateMachineMismatch { .. }),
         "{error}"
     );
+}
+
+/// The store crashed after it had stored two commands by itself, and before their `commit`.
+#[test]
+fn recovery_does_not_repeat_commands_that_the_store_has_stored() {
+    let hosts = Hosts::new();
+    let replicas = hosts.three_stores(|builder| builder);
+    let committed = outcome(replicas[0].read(|store| store.current.clone())).unwrap();
+    (101..=102).for_each(|sum| assert_eq!(outcome(replicas[0].propose(1)), Ok(sum)));
+    stop(replicas);
+    let mut store = hosts.open_store(1, Mode::PerCommand);
+    (store.current.position, store.current.library) = (committed.position, committed.library);
+    store.write().unwrap();
+
+    let first_command = (Encoding::MESSAGE_PACK.encode)(&500_u64).unwrap();
+    let recovery = accept().machine(&store).first_command(first_command);
+    recover_cluster(hosts.data(1), &recovery).unwrap();
+    hosts.wipe(2);
+    let replicas =
+        [hosts.initial(1, 3), hosts.joining(2, 1)].map(|builder| hosts.start_store(builder));
+    assert_eq!(replicas.each_ref().map(total), [602; 2]);
+}
+
+/// The store would skip the entries that the recovery appends, because it has stored their indices.
+#[test]
+fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
+    let hosts = Hosts::new();
+    stop(hosts.three_stores(|builder| builder));
+    copy_dir(&hosts.volume(1), &hosts.volume(4));
+    let replicas = [1, 2, 3].map(|id| hosts.start_store(hosts.initial(id, 3)));
+    (101..=102).for_each(|sum| assert_eq!(outcome(replicas[0].propose(1)), Ok(sum)));
+    stop(replicas);
+
+    // The copy has the old log and the old commit, but has stored the new commands.
+    let newest = hosts.open_store(1, Mode::PerCommand).current;
+    let mut store = hosts.open_store(4, Mode::PerCommand);
+    (store.current.total, store.current.applied) = (newest.total, newest.applied);
+    store.write().unwrap();
+    let survivor = inspect_cluster(hosts.data(4)).unwrap();
+    let error = recover_cluster(hosts.data(4), &accept().machine(&store)).unwrap_err();
+    assert!(
+        matches!(error, RecoverError::StateMachineAhead { .. }),
+        "{error}"
+    );
+    assert_eq!(inspect_cluster(hosts.data(4)).unwrap(), survivor);
+
+    // An empty log does not help, even after a start has created it.
+    hosts.delete_log(1);
+    stop([hosts.start_store(hosts.initial(1, 3))]);
+    let recovery = accept().machine(&hosts.open_store(1, Mode::PerCommand));
+    let error = recover_cluster(hosts.data(1), &recovery).unwrap_err();
+    assert!(matches!(error, RecoverError::NoReplica { .. }), "{error}");
+    assert!(error.to_string().contains("import"), "{error}");
 }

@@ -1,157 +1,161 @@
-//! Restoring a new cluster from the state of another one, on real disks and sockets.
-
-use std::path::PathBuf;
+//! Bootstrapping a new cluster from a backup.
 
 use littleraft::Replica;
 use littleraft::cluster::MemberChange;
-use littleraft::error::ProposeError;
-use littleraft::raw::{DurableStateMachine, LogId};
-use littleraft::request::ProposeOptions;
+use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::raw::{DurableStateMachine, Encoding};
 use littleraft_tools::RecoverError;
-use littleraft_tools::recover::inspect_cluster;
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, members, outcome, stop, test_builder, timing};
+use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
+use crate::common::store::{Mode, Store, total};
+use crate::common::{copy_dir, outcome, stop};
 
 const TOKEN: &str = "ours";
-const STATE: u64 = 1_000;
+/// The total in the backup, plus the first command.
+const RESTORED: u64 = 1_001;
 
-fn dir(of: &Dir, id: u64) -> PathBuf {
-    of.0.join(id.to_string())
-}
-
-fn restoration(id: u64, members: &[(u64, String)], state: &str) -> Restoration {
-    let restoration = Restoration::new(id, members.to_vec(), state);
-    restoration.cluster_token(TOKEN).first_command("+1")
-}
-
-/// Restores a replica from a copied counter. Returns its disk and the id of the new cluster.
-fn restore(id: u64, members: &[(u64, String)], state: &str, at: &Dir) -> (Disk, u64) {
-    let restoration = restoration(id, members, state);
-    let cluster = restore_cluster(dir(at, id), &restoration).expect("restore should succeed");
-    let disk = Disk::default();
-    let mut counter = Counter::open(&disk);
-    counter.count = STATE;
+/// Restores one of `count` members, and returns the id of the new cluster.
+fn restore(hosts: &Hosts, id: u64, count: u64, backup: &str) -> u64 {
+    let restoration = Restoration::new(id, hosts.members(count), backup)
+        .cluster_token(TOKEN)
+        .first_command((Encoding::MESSAGE_PACK.encode)(&1_u64).unwrap());
+    let cluster = restore_cluster(hosts.data(id), &restoration).unwrap();
+    let mut store = hosts.open_store(id, Mode::PerCommand);
+    store.current.total = RESTORED - 1;
     let (position, library) = restoration.machine_at();
-    counter
-        .commit(position, &library)
-        .expect("commit should succeed");
-    (disk, cluster)
+    store.commit(position, &library).unwrap();
+    cluster
 }
 
-fn start(id: u64, members: &[(u64, String)], at: &Dir, disk: &Disk) -> Replica<Counter> {
-    let builder = test_builder(id).members(members.to_vec());
-    let builder = builder
-        .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
-        .data_dir(dir(at, id));
-    let machine = Counter::open(disk);
-    builder
-        .timing(timing())
-        .start_any(crate::common::prepared(machine))
-        .expect("replica should start")
-}
-
-fn count(replica: &Replica<Counter>) -> u64 {
-    outcome(replica.read(|counter| counter.count)).expect("read should succeed")
+/// Starts one of three initial members.
+fn start(hosts: &Hosts, id: u64) -> Replica<Store> {
+    hosts.start_store(with_token(hosts.initial(id, 3), TOKEN))
 }
 
 #[test]
 fn p59_restored_state_reaches_initial_and_new_members() {
-    let _watchdog = Watchdog::new();
-    let at = Dir::new("restore");
-    let everybody = members(4);
-    let three = &everybody[..3];
-    let restored = [1, 2, 3].map(|id| restore(id, three, "backup", &at));
-    assert!(
-        restored
-            .iter()
-            .all(|(_, cluster)| *cluster == restored[0].1)
-    );
-    let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
-    assert_eq!(survivor.last, LogId::new(2, 1));
-    assert!(!survivor.is_unfinished);
+    let hosts = Hosts::tcp();
+    let clusters = [1, 2, 3].map(|id| restore(&hosts, id, 3, "backup"));
+    assert_eq!(clusters, [clusters[0]; 3]);
 
-    // Two replicas are a majority. The third one starts later and catches up.
-    let start = |id: u64| start(id, three, &at, &restored[id as usize - 1].0);
-    let mut test_cluster = vec![start(1), start(2)];
-    assert_eq!(
-        outcome(test_cluster[0].propose("+1".into())),
-        Ok(STATE + 2),
-        "the first command and this one"
-    );
-    test_cluster.push(start(3));
-    assert!(
-        test_cluster
-            .iter()
-            .all(|replica| count(replica) == STATE + 2)
-    );
-    assert_eq!(test_cluster[2].status().cluster_id, restored[0].1);
+    let [first, second] = [1, 2].map(|id| start(&hosts, id));
+    await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
+    let replicas = [first, second, start(&hosts, 3)];
+    assert_eq!(outcome(replicas[0].propose(1)), Ok(RESTORED + 1));
+    assert_eq!(replicas.each_ref().map(total), [RESTORED + 1; 3]);
+    assert_eq!(replicas[2].status().cluster_id, clusters[0]);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
-    let builder = test_builder::<Counter>(4)
-        .members(everybody.clone())
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let builder = builder.data_dir(dir(&at, 4)).timing(timing());
-    let disk = Disk::default();
-    let fourth = builder
-        .start_any(crate::common::prepared(Counter::open(&disk)))
-        .expect("replica should start");
-    let change = MemberChange::new().add(4, everybody[3].1.clone());
-    outcome(test_cluster[0].change_members(change)).expect("replica should be added");
-    assert_eq!(count(&fourth), STATE + 2);
+    let fourth = hosts.start_store(with_token(hosts.idle(4), TOKEN));
+    outcome(replicas[0].change_members(MemberChange::new().add(4, hosts.address(4)))).unwrap();
+    assert_eq!(total(&fourth), RESTORED + 1);
 
-    // The replicas restart from their stored state.
-    test_cluster.push(fourth);
-    stop(test_cluster);
-    let test_cluster = [1, 2, 3].map(start);
-    assert_eq!(outcome(test_cluster[1].propose("+1".into())), Ok(STATE + 3));
+    stop(replicas.into_iter().chain([fourth]));
+    let replicas = [1, 2, 3].map(|id| start(&hosts, id));
+    assert_eq!(outcome(replicas[1].propose(1)), Ok(RESTORED + 2));
+}
+
+/// The hosts still have the member files of the lost cluster.
+#[test]
+fn restored_founder_sends_the_backup_to_empty_members() {
+    let hosts = Hosts::new();
+    stop(hosts.three_stores(|builder| with_token(builder, TOKEN)));
+    (1..=3).for_each(|host| hosts.delete_data(host));
+    let [second, third] = [2, 3].map(|id| start(&hosts, id));
+    let former = JoinError::FormerMembers(vec![1.into()], hosts.member_file(2));
+    await_joining(&second, &former);
+
+    let cluster = restore(&hosts, 1, 3, "backup");
+    let replicas = [start(&hosts, 1), second, third];
+    assert_eq!(replicas.each_ref().map(total), [RESTORED; 3]);
+    assert_eq!(
+        replicas.map(|replica| replica.status().cluster_id),
+        [cluster; 3]
+    );
 }
 
 #[test]
 fn p59_members_restored_from_different_states_reject_each_other() {
-    let _watchdog = Watchdog::new();
-    let at = Dir::new("restore-others");
-    let everybody = members(3);
-    let builder = test_builder(1).members(everybody.clone());
-    let builder = builder
-        .bootstrap(|bootstrap| bootstrap.token = TOKEN.into())
-        .data_dir(dir(&at, 1));
-    let old = builder.timing(timing());
-    let old = old
-        .start_any(crate::common::prepared(Counter::open(&Disk::default())))
-        .expect("starts");
-    let (second, cluster) = restore(2, &everybody, "backup", &at);
-    let (third, other) = restore(3, &everybody, "another backup", &at);
-    let named = [old.status().cluster_id, cluster, other];
-    assert!(named[0] != cluster && cluster != other && other != named[0]);
-    let second = start(2, &everybody, &at, &second);
-    let third = start(3, &everybody, &at, &third);
-    let test_cluster = [&old, &second, &third];
-    // The replicas agree on the membership, but no leader is elected.
-    let patience = ProposeOptions::new().timeout(10 * timing().election);
-    let waiting = test_cluster.map(|replica| replica.propose_with("+1".into(), patience));
-    for ended in waiting.map(outcome) {
-        assert!(matches!(ended, Err(ProposeError::Rejected(_))), "{ended:?}");
+    let hosts = Hosts::new();
+    let backups = [(1, "backup"), (2, "backup"), (3, "another backup")];
+    let clusters = backups.map(|(id, backup)| restore(&hosts, id, 3, backup));
+    assert_ne!(clusters[0], clusters[2]);
+    let [first, second, third] = [1, 2, 3].map(|id| start(&hosts, id));
+    let (by, reason) = (3.into(), JoinRejection::OtherSettings);
+    await_joining(&first, &JoinError::Rejected { by, reason });
+    assert!(!second.started().is_ready() && !third.started().is_ready());
+
+    stop([third]);
+    hosts.wipe(3);
+    restore(&hosts, 3, 3, "backup");
+    assert_eq!(total(&start(&hosts, 3)), RESTORED);
+}
+
+#[test]
+fn empty_founder_does_not_discard_the_backups_of_the_others() {
+    let hosts = Hosts::new();
+    for id in [2, 3] {
+        restore(&hosts, id, 3, "backup");
     }
+    let [first, _second, _third] = [1, 2, 3].map(|id| start(&hosts, id));
+    await_rejection(&first, &JoinRejection::OtherSettings);
+}
+
+#[test]
+fn wiped_founder_rejoins_a_restored_cluster() {
+    let hosts = Hosts::new();
+    restore(&hosts, 1, 3, "backup");
+    let [first, second, third] = [1, 2, 3].map(|id| start(&hosts, id));
+    assert_eq!([&second, &third].map(total), [RESTORED; 2]);
+    stop([first]);
+    hosts.wipe(1);
+    let first = start(&hosts, 1);
+    await_voters(&first);
+    assert_eq!(total(&first), RESTORED);
+}
+
+#[test]
+fn restored_state_does_not_start_with_the_log_of_another_cluster() {
+    let hosts = Hosts::new();
+    let first = hosts.start_store(hosts.initial(1, 1));
+    assert_eq!(outcome(first.propose(1)), Ok(1));
+    stop([first]);
+    restore(&hosts, 2, 2, "backup");
+    copy_dir(&hosts.state(2), &hosts.state(1));
+    let started = hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand);
     assert!(
-        test_cluster
-            .iter()
-            .all(|replica| replica.status().leader.is_none())
+        matches!(started, Err(StartError::ForeignState)),
+        "{started:?}"
     );
 }
 
 #[test]
+fn index_in_a_restored_backup_is_rejected() {
+    let hosts = Hosts::new();
+    restore(&hosts, 1, 1, "backup");
+    let mut store = hosts.open_store(1, Mode::PerCommand);
+    store.current.applied = 50;
+    store.write().unwrap();
+    let error = hosts
+        .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
+        .unwrap_err();
+    assert!(error.to_string().contains("reset it to zero"), "{error}");
+}
+
+#[test]
 fn restore_rejects_existing_directory_and_non_member() {
-    let _watchdog = Watchdog::new();
-    let at = Dir::new("restore-over");
-    let everybody = members(3);
-    restore(1, &everybody, "backup", &at);
-    let again = restore_cluster(dir(&at, 1), &restoration(1, &everybody, "backup"));
-    let error = again.expect_err("an existing directory should be rejected");
+    let hosts = Hosts::new();
+    let restore = |id| {
+        restore_cluster(
+            hosts.data(id),
+            &Restoration::new(id, hosts.members(3), "backup"),
+        )
+    };
+    restore(1).unwrap();
+    let error = restore(1).unwrap_err();
     assert!(matches!(error, RecoverError::Exists { .. }), "{error}");
-    let unknown = restore_cluster(dir(&at, 9), &restoration(9, &everybody, "backup"));
-    let error = unknown.expect_err("a non-member should be rejected");
+    let error = restore(4).unwrap_err();
     assert!(matches!(error, RecoverError::NotAMember { .. }), "{error}");
-    assert!(!dir(&at, 9).exists());
+    assert!(!hosts.data(4).exists());
 }

@@ -93,9 +93,9 @@ fn failed_second_start_leaves_the_running_replica_connected() {
             .data_dir(dir.0.join(id.to_string()))
             .cluster(hub.link(id))
             .start(Journal::default)
-            .and_then(crate::common::await_start)
     };
     let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
+    replicas.iter().for_each(crate::common::await_entry);
     start(1).expect_err("directory should be locked");
     until("a commit", || outcome(replicas[0].propose("x".into())).ok());
     stop(replicas);

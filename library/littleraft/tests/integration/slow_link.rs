@@ -7,10 +7,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Dir, Journal, Watchdog, check_term, check_without_stall, members, test_builder, timing, until,
+    Journal, Watchdog, check_term, check_without_stall, members, test_builder, timing, until,
 };
 use littleraft::Replica;
 use littleraft::status::State;
+use littleraft::storage::MemoryStorage;
 
 const BYTES_PER_SECOND: u32 = 10_000_000 / 8;
 /// One entry takes longer than an election timeout.
@@ -26,7 +27,6 @@ fn p53_slow_link_does_not_cause_election() {
 
 fn replicate_over_slow_links() -> Result<(), String> {
     let _watchdog = Watchdog::new();
-    let dir = Dir::new("slow-link");
     let (public, private) = (members(3), members(3));
     for ((_, public), (_, private)) in public.iter().zip(&private) {
         narrow(public, private.clone());
@@ -37,7 +37,7 @@ fn replicate_over_slow_links() -> Result<(), String> {
             let builder = test_builder::<Journal>(*id)
                 .members(public.clone())
                 .listen(address)
-                .data_dir(dir.0.join(id.to_string()))
+                .storage(MemoryStorage::new())
                 .timing(timing())
                 .options(|options| options.timeout = Duration::MAX);
             builder

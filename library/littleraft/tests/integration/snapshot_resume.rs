@@ -42,14 +42,12 @@ fn snapshot_transfer_resumes_under_new_leader() {
 fn streamed_snapshot_transfer_resumes() {
     let cluster = TestCluster::new("resume-view");
     let disks = [(); 3].map(|()| Disk::default());
-    let start = |id: u64| {
-        let machine = Counter {
-            padding: STATE_BYTES as usize,
-            ..Counter::open(&disks[id as usize - 1])
-        };
-        cluster.start(id, machine)
+    let machine = |id: u64| Counter {
+        padding: STATE_BYTES as usize,
+        ..Counter::open(&disks[id as usize - 1])
     };
-    let pair = [start(1), start(2)];
+    let start = |id: u64| cluster.start(id, machine(id));
+    let pair = cluster.start_pair(machine);
     // The replica checks a durable state machine's position every 1,000 entries, to determine how
     // far the log can be compacted.
     let mut total = 0;

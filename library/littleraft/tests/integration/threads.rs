@@ -17,8 +17,8 @@ use littleraft::{Cluster, Pending, Replica};
 use littleraft_core::message::Body;
 
 use crate::common::{
-    Journal, TIMEOUT, TestCluster, await_start, check_term, check_without_stall, outcome,
-    test_builder, timing, until,
+    Journal, TIMEOUT, TestCluster, check_term, check_without_stall, outcome, test_builder, timing,
+    until,
 };
 
 #[test]
@@ -74,10 +74,9 @@ fn panicking_command_stops_replica_and_fails_requests() {
     test_cluster.leader();
     let before = outcome(test_cluster.at(1).propose("fine".into()));
     assert_eq!(before, Ok(1));
-    let status = until("the data directory is bound", || {
+    let status = until("all entries are applied", || {
         let status = test_cluster.at(1).status();
-        let is_bound = status.members[0].directory_id.is_some();
-        (is_bound && status.applied == status.last_index).then_some(status)
+        (status.applied == status.last_index).then_some(status)
     });
     let pending = test_cluster.at(1).propose("panic".into());
     assert_eq!(
@@ -417,6 +416,16 @@ fn abandoned_pending_does_not_delay_others() {
     assert_eq!(outcome(pending), Ok(2));
 }
 
+/// Bootstraps a cluster of three, and restarts only its first member, on this transport.
+fn restart_without_peers(transport: impl Cluster) -> Replica<Journal> {
+    let mut test_cluster = TestCluster::new(3);
+    (1..=3).for_each(|id| test_cluster.kill(id));
+    let builder = test_cluster.builder(1).cluster(transport);
+    builder
+        .start(Journal::default)
+        .expect("replica should start")
+}
+
 /// A transport that calls the replica from inside `send`, which would deadlock if a lock were held.
 struct Reentrant {
     inbox: Option<Inbox>,
@@ -461,14 +470,7 @@ fn no_lock_is_held_while_sending() {
         replica: shared.clone(),
         called,
     };
-    let replica = test_builder::<Journal>(1)
-        .members([(1, "1"), (2, "2"), (3, "3")])
-        .timing(timing())
-        .storage(MemoryStorage::new())
-        .cluster(cluster)
-        .start(Journal::default)
-        .and_then(await_start)
-        .expect("replica should start");
+    let replica = restart_without_peers(cluster);
     *shared.lock().expect("lock should not be poisoned") = Some(replica.clone());
     // The replica campaigns forever, because no other replica responds.
     for _ in 0..10 {
@@ -514,22 +516,14 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         armed: armed.clone(),
         sent,
     };
-    let replica = test_builder::<Journal>(1)
-        .members([(1, "1"), (2, "2"), (3, "3")])
-        .timing(timing())
-        .storage(MemoryStorage::new())
-        .cluster(cluster)
-        .start(Journal::default)
-        .and_then(await_start)
-        .expect("replica should start");
+    let replica = restart_without_peers(cluster);
     let parked = replica.propose("waits for a leader".into());
-    // The replica sends a pre-vote request to replica 2. The test sends that request back as if it
-    // came from replica 2, which forces the replica to respond.
+    // The replica sends a message to a peer. The test sends it back as if it came from that peer,
+    // which forces the replica to respond.
     let mut request = messages
         .recv_timeout(TIMEOUT)
-        .expect("replica should campaign");
-    (request.from, request.to) = (ReplicaId(2), ReplicaId(1));
-    (request.from_directory_id, request.to_directory_id) = (2, None);
+        .expect("replica should contact its peers");
+    (request.from, request.to) = (request.to, request.from);
     armed.store(true, Ordering::SeqCst);
     let inbox = inbox
         .lock()
@@ -562,7 +556,7 @@ impl Cluster for Recording {
         if let Body::AppendEntries(append) = &message.body {
             let mut numbers = self.numbers.lock().expect("lock should not be poisoned");
             numbers
-                .entry(message.to)
+                .entry(message.to.replica)
                 .or_default()
                 .push(append.stamp.number);
         }
@@ -641,13 +635,10 @@ fn write_with_stuck_follower() -> Result<(), String> {
     let stuck = &switches[follower as usize - 1];
     // First wait until the leader has appended its internal entries, which are not passed to the
     // state machine.
-    until("the data directories are bound", || {
+    until("the follower has applied all entries", || {
         let status = test_cluster.at(follower).status();
-        let bound = status
-            .members
-            .iter()
-            .all(|member| member.directory_id.is_some());
-        (bound && status.applied == test_cluster.at(leader).status().last_index).then_some(())
+        (status.applied > 0 && status.applied == test_cluster.at(leader).status().last_index)
+            .then_some(())
     });
     stuck.store(true, Ordering::SeqCst);
     let held_up = thread::spawn({

@@ -1,7 +1,6 @@
 //! Rolling upgrades of the state machine.
 
 use std::io;
-use std::time::Duration;
 
 use littleraft::cluster::MemoryCluster;
 use littleraft::error::ProposeError;
@@ -68,7 +67,6 @@ impl Cluster {
         test_builder(id)
             .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
-            .bootstrap(|bootstrap| bootstrap.wait_for_members = Duration::from_millis(50))
             .storage(self.storages[id as usize - 1].clone())
             .cluster(self.hub.link(id))
             .start(M::default)
@@ -83,7 +81,7 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     let [two, three] = [2, 3].map(|id| cluster.start::<New>(id));
     until("the old replica leads", || {
         for replica in [&two, &three] {
-            // Only the leader accepts the request.
+            // This fails during an election.
             let _ = outcome(replica.transfer_leadership(Some(old.id())));
         }
         (old.status().state == State::Leader).then_some(())

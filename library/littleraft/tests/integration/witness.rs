@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use littleraft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use littleraft::error::{
-    ChangeError, MembersError, StartError, StopReason, StorageError, TransferError,
+    ChangeError, JoinRejection, MembersError, StartError, StorageError, TransferError,
 };
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
@@ -19,9 +19,10 @@ use littleraft_node::WalStorage;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 
+use crate::common::hosts::await_rejection;
 use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_start, members, outcome, stop, test_builder, timing,
-    until,
+    Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, stop,
+    test_builder, timing, until,
 };
 
 const WITNESS: u64 = 3;
@@ -38,16 +39,12 @@ fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
     let builder = described(id, members, dir);
     builder
         .start(Journal::default)
-        .and_then(await_start)
         .expect("replica should start")
 }
 
 fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
     let builder = described(WITNESS, members, dir);
-    builder
-        .start_witness()
-        .and_then(await_start)
-        .expect("witness should start")
+    builder.start_witness().expect("witness should start")
 }
 
 fn commands(replica: &Replica<Journal>) -> Vec<String> {
@@ -80,10 +77,13 @@ struct ReadableStorage {
 }
 
 impl Storage for ReadableStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let opened = self.log.open(bootstrap)?;
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        let opened = self.log.open(new)?;
         let _ = self.reader.set(self.log.reader());
         Ok(opened)
+    }
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.log.set_identity(identity)
     }
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         self.log.append(writes)
@@ -108,10 +108,8 @@ impl Watched {
         let seen = reader.clone();
         let builder =
             described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
-        let replica = builder
-            .start_witness()
-            .and_then(await_start)
-            .expect("witness should start");
+        let replica = builder.start_witness().expect("witness should start");
+        await_entry(&replica);
         let reader = reader.get().expect("storage should be open").clone();
         Self { replica, reader }
     }
@@ -136,6 +134,7 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     let witness = Watched::start(&members, &dir.0);
     assert!(witness.replica.status().is_witness() && !first.status().is_witness());
     propose(&first, 50);
+    await_entry(&second);
     let settled = first.status().committed;
     witness.drops(settled);
 
@@ -169,18 +168,14 @@ struct Three {
 impl Three {
     fn new() -> Self {
         let hub = MemoryCluster::new();
-        let full = [1, 2].map(|id| {
-            in_memory(&hub, id)
-                .start(Journal::default)
-                .and_then(await_start)
-        });
+        let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
+        let full = full.map(|started| started.expect("replica should start"));
         let witness = in_memory(&hub, WITNESS)
             .start_witness()
             .and_then(await_start);
+        full.iter().for_each(await_entry);
         Self {
-            full: full
-                .map(|started| Some(started.expect("replica should start")))
-                .into(),
+            full: full.map(Some).into(),
             witness: witness.expect("witness should start"),
             hub,
             _watchdog: Watchdog::new(),
@@ -227,12 +222,7 @@ fn witness_supplies_entries_that_only_it_has() {
 }
 
 fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
-    let joiner = test_builder(id)
-        .members((1..=4).map(|id| (id, id.to_string())))
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-    let joiner = joiner
-        .bootstrap(|bootstrap| bootstrap.cluster_id = Some(cluster.at(1).status().cluster_id))
-        .timing(timing());
+    let joiner = test_builder(id).idle(id).timing(timing());
     let joiner = joiner.storage(MemoryStorage::new());
     joiner.cluster(cluster.hub.link(id))
 }
@@ -242,11 +232,10 @@ fn witness_joins_and_leaves() {
     let cluster = TestCluster::new(2);
     let witness = joiner(WITNESS, &cluster)
         .start_witness()
-        .and_then(await_start)
         .expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
     let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
-    assert!(joined.is_voter(ReplicaId(WITNESS)) && !joined.may_lead(ReplicaId(WITNESS)));
+    assert!(joined.is_voter(ReplicaId(WITNESS)) && joined.is_witness(ReplicaId(WITNESS)));
     let leader = cluster.leader();
     cluster.hub.isolate(3 - leader);
     outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
@@ -325,15 +314,6 @@ fn inconsistent_witness_settings_are_rejected() {
     ] {
         assert!(error.to_string().contains(text), "{error}");
     }
-    let one = [
-        littleraft::cluster::Member::voter(1, "a"),
-        littleraft::cluster::Member::voter(2, "b"),
-    ];
-    let other = [one[0].clone(), littleraft::cluster::Member::witness(2, "b")];
-    assert_ne!(
-        littleraft_engine::identity::cluster_id("", &one),
-        littleraft_engine::identity::cluster_id("", &other)
-    );
 }
 
 /// The stored membership, rather than the settings, determines whether a member is a witness.
@@ -341,12 +321,15 @@ fn inconsistent_witness_settings_are_rejected() {
 fn member_cannot_switch_between_witness_and_full_replica() {
     let dir = Dir::new("stays-a-witness");
     let members = members(3);
-    stop([full(1, &members, &dir.0)]);
-    outcome(witness(&members, &dir.0).stop()).expect("witness should stop cleanly");
+    let replicas = [1, 2].map(|id| full(id, &members, &dir.0));
+    let witness = witness(&members, &dir.0);
+    await_entry(&witness);
+    replicas.iter().for_each(await_entry);
+    stop(replicas);
+    outcome(witness.stop()).expect("witness should stop cleanly");
     let at = |id: u64| {
         test_builder(id)
-            .members(members.to_vec())
-            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true)
+            .idle(&members[id as usize - 1].1)
             .data_dir(dir.0.join(id.to_string()))
     };
     let error = at(3)
@@ -358,9 +341,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
         "{error}"
     );
-    let builder = test_builder(1)
-        .members(members.to_vec())
-        .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
+    let builder = test_builder(1).idle(&members[0].1);
     let error = builder
         .data_dir(dir.0.join("1"))
         .start_witness()
@@ -377,29 +358,20 @@ fn member_cannot_switch_between_witness_and_full_replica() {
 }
 
 #[test]
-fn replica_added_with_wrong_kind_stops() {
+fn replica_added_with_wrong_kind_is_rejected() {
     let cluster = TestCluster::new(2);
-    let full = joiner(3, &cluster)
-        .start(Journal::default)
-        .and_then(await_start);
+    let full = joiner(3, &cluster).start(Journal::default);
     let full = full.expect("replica should start");
     let witness = joiner(4, &cluster)
         .start_witness()
-        .and_then(await_start)
         .expect("witness should start");
     let changes = MemberChange::new()
         .add_witness(3, "3")
         .add(4, "4")
         .no_wait_for_promotion();
     outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
-    let ends = [
-        until("the full replica stops", || full.status().stopped),
-        until("the witness stops", || witness.status().stopped),
-    ];
-    for reason in ends {
-        assert_eq!(reason, StopReason::RoleMismatch);
-        assert!(reason.is_failure(), "{reason}");
-    }
+    await_rejection(&full, &JoinRejection::Witness);
+    await_rejection(&witness, &JoinRejection::Witness);
 }
 
 /// The witness reuses the id of a full replica that was removed. The witness was stopped before it
@@ -407,33 +379,25 @@ fn replica_added_with_wrong_kind_stops() {
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
     let dir = Dir::new("former-replica");
-    let builder = || {
-        let builder = test_builder(WITNESS)
-            .members((1..=3).map(|id| (id, id.to_string())))
-            .bootstrap(|bootstrap| bootstrap.wait_to_be_added = true);
-        let builder = builder
-            .bootstrap(|bootstrap| bootstrap.cluster_id = Some(7))
-            .data_dir(&dir.0);
-        builder.cluster(MemoryCluster::new().link(WITNESS))
+    let identity = Identity {
+        cluster: 7,
+        replica: ReplicaId(WITNESS),
+        directory_id: 2,
     };
-    let witness = builder()
-        .start_witness()
-        .and_then(await_start)
-        .expect("witness should start");
-    outcome(witness.stop()).expect("witness should stop cleanly");
-
-    let mut log = WalStorage::new(&dir.0);
-    let identity = log
-        .identity()
-        .expect("identity should be readable")
-        .expect("identity should exist");
+    let first = Member {
+        directory_id: Some(1),
+        ..Member::voter(1, "1")
+    };
     let former = Member {
         directory_id: Some(identity.directory_id ^ 1),
         ..Member::voter(WITNESS, "")
     };
     let base = SnapshotMeta {
         position: LogId::new(5, 1),
-        membership: Membership::initial([Member::voter(1, ""), former]),
+        membership: Membership {
+            cluster: identity.cluster,
+            ..Membership::initial([first, former])
+        },
         ..SnapshotMeta::default()
     };
     let write = Write {
@@ -445,17 +409,14 @@ fn witness_starts_with_membership_of_former_replica() {
         base: Some(Box::new(base)),
         entries: [].into(),
     };
-    let bootstrap = Identity {
-        cluster: identity.cluster,
-        replica: identity.replica,
-        initial_members: identity.initial_members,
-        directory_id: identity.directory_id,
-        incarnation: 0,
-    };
-    log.open(&bootstrap).expect("storage should open");
+    let mut log = WalStorage::new(&dir.0);
+    log.open(&identity).expect("storage should open");
     log.append(&[write]).expect("append should succeed");
     drop(log);
-    builder()
+    test_builder(WITNESS)
+        .idle(WITNESS)
+        .data_dir(&dir.0)
+        .cluster(MemoryCluster::new().link(WITNESS))
         .start_witness()
         .and_then(await_start)
         .expect("witness should restart");

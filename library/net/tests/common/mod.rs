@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
-use littleraft_core::{Entry, EntryKind, LogId, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Entry, EntryKind, LogId, MemberId, Message, SnapshotMeta};
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 
 pub const CLUSTER: u64 = 7;
@@ -166,14 +166,9 @@ pub fn pair(options: Options) -> (End, End) {
 pub fn message(from: u64, to: u64, body: Body) -> Message {
     Message {
         cluster: CLUSTER,
-        instance: None,
-        from: ReplicaId(from),
-        to: ReplicaId(to),
-        from_directory_id: from * 100,
-        bound_in: 0,
-        to_directory_id: None,
-        incarnation: 1,
-
+        from: MemberId::new(from, from * 100),
+        to: MemberId::new(to, to * 100),
+        process: 1,
         term: 1,
         body,
     }

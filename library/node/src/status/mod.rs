@@ -4,14 +4,15 @@ mod connections;
 mod latency;
 mod types;
 
+use std::cmp::Reverse;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use littleraft_core::{InstanceId, Membership, Raft, ReplicaId, State, Timing};
+use littleraft_core::{Member, ReplicaId, State, Timing};
 use littleraft_engine::context::from_unix_nanos;
-use littleraft_engine::error::{Rejected, StopReason};
+use littleraft_engine::error::{JoinError, JoinRejection, Rejected, StopReason};
 use littleraft_engine::event::{Event, Observer, Repair};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
@@ -37,8 +38,6 @@ pub struct SharedStatus {
 enum Phase {
     /// The first engine has not started yet.
     Opening,
-    /// The replica waits to be initialized or added to a cluster.
-    Idle,
     Running,
     /// The engine has ended for this reason, and a repair is expected to replace it.
     Repairing(StopReason, Repair),
@@ -100,7 +99,7 @@ impl SharedStatus {
                 cluster_id: config.cluster,
                 revision: inner.status.revision,
                 repair,
-                ..Status::new(config.id, config.timing)
+                ..Status::new(config.id.replica, config.timing)
             };
             inner.status.set_membership(raft.membership());
             inner.applier = ApplierProgress {
@@ -108,7 +107,7 @@ impl SharedStatus {
                 last_matching_digest: applier.last_matching_digest(),
             };
             inner.started_at = raft.last_contact();
-            inner.publish(raft, None, engine.time_ahead());
+            inner.publish(engine);
             true
         });
     }
@@ -118,12 +117,38 @@ impl SharedStatus {
         self.lock().get()
     }
 
-    /// Sets the cluster of a replica whose first engine cannot start yet.
-    pub(crate) fn set_cluster(&self, cluster_id: u64, members: &Membership) {
-        let status = &mut self.lock().status;
-        status.cluster_id = cluster_id;
-        status.members_version = members.version;
-        status.members = members.members.clone().into();
+    /// Publishes why the replica has not entered a cluster, and the members that it expects.
+    pub(crate) fn set_joining(&self, cluster_id: u64, members: &[Member], error: &JoinError) {
+        self.change(|inner| {
+            let status = &mut inner.status;
+            if status.joining.as_ref() == Some(error) && *status.members == *members {
+                return false;
+            }
+            if let Some(JoinError::Rejected { .. }) = status.joining.replace(error.clone()) {
+                status.rejected = None;
+            }
+            match error {
+                JoinError::Rejected {
+                    reason: JoinRejection::InProgress,
+                    ..
+                } => {}
+                JoinError::Rejected { by, reason } => {
+                    let (by, reason) = (*by, reason.to_string().into());
+                    status.rejected = Some(Rejected { by, reason });
+                }
+                _ => {}
+            }
+            (status.cluster_id, status.members) = (cluster_id, members.into());
+            if let Phase::Repairing(_, repair) = &mut inner.phase {
+                repair.waiting = Some(error.to_string());
+            }
+            true
+        });
+    }
+
+    /// Publishes that a peer has rejected a connection from a replica without an engine.
+    pub(crate) fn set_rejected(&self, rejected: Rejected) {
+        self.change(|inner| replace(&mut inner.status.rejected, Some(rejected)));
     }
 
     pub(crate) fn set_repair(&self, repair: Option<Repair>) {
@@ -209,8 +234,8 @@ impl SharedStatus {
 
     /// Publishes the algorithm's state and the latest rejection by a peer, and then evaluates the
     /// waiters' conditions.
-    pub(crate) fn update(&self, raft: &Raft, rejected: Option<&Rejected>, time_ahead: u64) {
-        self.lock().publish(raft, rejected, time_ahead);
+    pub(crate) fn update<M: RawStateMachine>(&self, engine: &Engine<M>) {
+        self.lock().publish(engine);
         self.evaluate_conditions();
     }
 
@@ -248,11 +273,6 @@ impl SharedStatus {
         self.lock().since_last_contact()
     }
 
-    /// Records that the replica has no cluster yet.
-    pub fn set_idle(&self) {
-        self.enter(Phase::Idle, |old| matches!(old, Phase::Opening));
-    }
-
     /// Publishes why the engine stops. A repair follows if the reason is corruption. Only the first
     /// call for each engine has an effect.
     pub fn engine_stopped(&self, reason: StopReason) {
@@ -261,9 +281,7 @@ impl SharedStatus {
             Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), SystemTime::now())),
             None => Phase::Stopped(reason),
         };
-        self.enter(phase, |old| {
-            matches!(old, Phase::Opening | Phase::Idle | Phase::Running)
-        });
+        self.enter(phase, |old| matches!(old, Phase::Opening | Phase::Running));
     }
 
     /// Publishes the final stop reason, even during a repair, unless there already is one.
@@ -285,19 +303,6 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes the reason why the repair is waiting for the other members.
-    pub(crate) fn set_waiting(&self, reason: String) {
-        self.change(|inner| match &mut inner.phase {
-            Phase::Repairing(_, repair) => replace(&mut repair.waiting, Some(reason)),
-            _ => false,
-        });
-    }
-
-    /// Returns whether an engine is running.
-    pub fn is_running(&self) -> bool {
-        self.lock().is_running()
-    }
-
     /// Returns whether the engine has stopped for a repair.
     pub fn is_repairing(&self) -> bool {
         matches!(self.lock().phase, Phase::Repairing(..))
@@ -308,20 +313,15 @@ impl SharedStatus {
     pub fn unavailable(&self) -> Unavailable {
         match self.lock().phase {
             Phase::Stopped(_) => Unavailable::Stopped,
-            Phase::Idle => Unavailable::Idle,
+            Phase::Opening => Unavailable::Joining,
             _ => Unavailable::Repairing,
         }
-    }
-
-    /// Returns the committed instance id.
-    pub fn instance(&self) -> Option<InstanceId> {
-        self.lock().status.instance
     }
 
     /// Returns why the engine has ended, even if a repair follows.
     pub fn stop_reason(&self) -> Option<StopReason> {
         match &self.lock().phase {
-            Phase::Opening | Phase::Idle | Phase::Running => None,
+            Phase::Opening | Phase::Running => None,
             Phase::Repairing(reason, _) | Phase::Stopped(reason) => Some(reason.clone()),
         }
     }
@@ -357,12 +357,14 @@ impl Inner {
         self.status.leader = None;
         self.status.state = State::Follower;
         self.status.followers.clear();
+        self.status.others_form_majority = false;
         true
     }
 
-    fn publish(&mut self, raft: &Raft, rejected: Option<&Rejected>, time_ahead: u64) {
+    fn publish<M: RawStateMachine>(&mut self, engine: &Engine<M>) {
+        let (raft, rejected) = (engine.raft(), engine.rejected_by());
         self.contact = raft.last_contact();
-        self.time_ahead = time_ahead;
+        self.time_ahead = engine.time_ahead();
         if raft.state() != State::Leader {
             self.latency.round_trips.clear();
         }
@@ -374,8 +376,7 @@ impl Inner {
         status.durable = raft.durable();
         status.election_timeout = raft.election_timeout();
         status.committed = raft.committed();
-        status.instance = raft.instance();
-        status.token_hash = membership.token_hash.or(raft.config().token_hash);
+        status.others_form_majority = engine.others_form_majority();
         status.is_voter = raft.is_committed_voter();
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
@@ -383,14 +384,23 @@ impl Inner {
         status
             .followers
             .extend(raft.followers().map(|follower| Follower {
-                id: follower.id,
+                id: follower.id.replica,
                 durable: follower.match_index,
                 needs_snapshot: follower.needs_snapshot.is_some(),
                 snapshot_bytes: follower.snapshot_bytes,
                 is_stalled: follower.is_stalled,
-                round_trip: round_trips.get(&follower.id).copied(),
+                round_trip: round_trips.get(&follower.id.replica).copied(),
             }));
-        let leadership = (raft.state(), raft.term(), raft.leader());
+        // While a data directory is being replaced, only the one that is ahead stands for its id.
+        status
+            .followers
+            .sort_by_key(|follower| (follower.id, Reverse(follower.durable)));
+        status.followers.dedup_by_key(|follower| follower.id);
+        let leadership = (
+            raft.state(),
+            raft.term(),
+            raft.leader().map(|id| id.replica),
+        );
         let timing = raft.config().timing;
         let has_new_members = status.members_version != membership.version;
         if (status.state, status.term, status.leader) == leadership
@@ -453,7 +463,7 @@ impl Inner {
                     repair.waiting = Some("no leader is known".into());
                 }
             }
-            Phase::Opening | Phase::Idle | Phase::Running => {}
+            Phase::Opening | Phase::Running => {}
         }
         status
     }

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use littleraft_core::{InstanceId, Member, Membership, ReplicaId, Role, State, Timing};
-use littleraft_engine::error::{Rejected, StopReason};
+use littleraft_core::{Member, Membership, ReplicaId, Role, State, Timing};
+use littleraft_engine::error::{JoinError, Rejected, StopReason};
 use littleraft_engine::event::Repair;
 use serde::{Serialize, Serializer};
 
@@ -16,14 +16,11 @@ use serde::{Serialize, Serializer};
 pub struct Status {
     /// The id of the replica.
     pub id: ReplicaId,
-    /// The id of the cluster.
+    /// The id of the cluster, or zero while the replica has none.
     pub cluster_id: u64,
-    /// The committed instance id.
+    /// The hashes of the cluster's token and of its initial settings.
     #[serde(skip)]
-    pub(crate) instance: Option<InstanceId>,
-    /// The hash of the cluster's token, or of the configured one until the membership has it.
-    #[serde(skip)]
-    pub(crate) token_hash: Option<u64>,
+    pub(super) hashes: (u64, u64),
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
     pub revision: u64,
@@ -50,7 +47,7 @@ pub struct Status {
     /// The last index at which the state machine's digest matched
     /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
-    /// The members of the cluster.
+    /// The members of the cluster. Until the replica has one, the members that it expects.
     #[serde(serialize_with = "as_list")]
     pub members: Arc<[Member]>,
     /// The version of the membership, which increases with every change.
@@ -58,6 +55,9 @@ pub struct Status {
     /// Whether this replica's role as a voter is committed. After adding or repairing a member,
     /// wait for this and for a [`leader`](Self::leader) before taking down another one.
     pub is_voter: bool,
+    /// Whether a quorum of the other members was responsive and caught up during the last second or
+    /// two, so that the cluster could continue without this replica.
+    pub others_form_majority: bool,
     /// The configured timeouts of this replica.
     pub timing: Timing,
     /// The effective election timeout, which exceeds the [configured one](Self::timing) while the
@@ -74,13 +74,16 @@ pub struct Status {
     pub since_last_contact: Duration,
     /// The maximum fsync latency of the log during the last one to two minutes.
     pub max_fsync_latency: Duration,
-    /// The members to which the TCP transport has no connection, each with the last error.
+    /// The members to which the transport has no connection, each with the last error.
     #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
-    /// The most recent error with which a peer rejected a connection from this replica. This field
-    /// is set only while this replica has no leader.
+    /// The most recent error with which a peer rejected this replica or its connection. This
+    /// field is set only while this replica has no leader.
     #[serde(serialize_with = "as_text")]
     pub rejected: Option<Rejected>,
+    /// Why the replica has not entered a cluster yet. It is `None` once it has.
+    #[serde(serialize_with = "as_text")]
+    pub joining: Option<JoinError>,
     /// The last repair, which may still be in progress.
     pub repair: Option<Repair>,
     /// The I/O error that is preventing entries from being applied. It is cleared when a retry
@@ -159,9 +162,9 @@ impl Status {
         Self {
             id,
             cluster_id: 0,
-            instance: None,
-            token_hash: None,
+            hashes: (0, 0),
             is_voter: false,
+            others_form_majority: false,
             revision: 0,
             time: SystemTime::UNIX_EPOCH,
             state: State::Follower,
@@ -183,6 +186,7 @@ impl Status {
             election_timeout: timing.election,
             disconnected: BTreeMap::new(),
             rejected: None,
+            joining: None,
             repair: None,
             apply_error: None,
             snapshot_error: None,
@@ -194,16 +198,18 @@ impl Status {
         self.members_version = membership.version;
         self.members = membership.members.clone().into();
         self.cluster_timing = membership.timing;
+        self.hashes = (membership.token_hash, membership.settings_hash);
     }
 
-    /// Returns the latest membership, with the committed instance id.
+    /// Returns the latest membership.
     pub fn membership(&self) -> Membership {
         Membership {
             version: self.members_version,
             members: self.members.to_vec(),
             timing: self.cluster_timing,
-            instance: self.instance,
-            token_hash: self.token_hash,
+            cluster: self.cluster_id,
+            token_hash: self.hashes.0,
+            settings_hash: self.hashes.1,
         }
     }
 

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use littleraft_wal::{AppendError, Maintainer};
 
-use crate::pool::Pool;
+use crate::job_queue::{Job, JobQueue};
 
 /// A runner for WAL maintenance, on either a background thread or the caller's thread. When
 /// dropped, it waits for pending work to finish.
 pub(super) struct Maintenance {
     task: Arc<Task>,
-    pool: Option<Arc<Pool>>,
+    jobs: Option<Arc<JobQueue>>,
 }
 
 struct Task {
@@ -27,8 +27,8 @@ impl Maintenance {
             is_queued: AtomicBool::new(false),
             checkpoint_due: AtomicBool::new(false),
         });
-        let pool = has_thread.then(|| Pool::on_demand("raft-maintain", 1));
-        Self { task, pool }
+        let jobs = has_thread.then(|| JobQueue::new("raft-maintain"));
+        Self { task, jobs }
     }
 
     /// Deletes obsolete segments and prepares the next one.
@@ -37,9 +37,11 @@ impl Maintenance {
             return;
         }
         let task = self.task.clone();
-        let job = Box::new(move || task.run());
-        if self.pool.as_ref().is_none_or(|pool| !pool.submit(0, job)) {
-            self.task.run();
+        match &self.jobs {
+            Some(jobs) if jobs.push([Box::new(move || task.run()) as Job]) => {}
+            // Without a thread, this runs the job.
+            Some(jobs) => jobs.finish(),
+            None => self.task.run(),
         }
     }
 
@@ -51,8 +53,8 @@ impl Maintenance {
 
 impl Drop for Maintenance {
     fn drop(&mut self) {
-        if let Some(pool) = &self.pool {
-            pool.finish();
+        if let Some(jobs) = &self.jobs {
+            jobs.finish();
         }
     }
 }

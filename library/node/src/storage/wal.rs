@@ -4,7 +4,7 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use littleraft_core::{Entry, Identity, LogId, Membership, Restored, SnapshotMeta, Write};
+use littleraft_core::{Entry, Identity, LogId, SnapshotMeta, Write};
 use littleraft_engine::error::StorageError;
 use littleraft_engine::storage::{
     LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
@@ -94,23 +94,13 @@ impl WalStorage {
 }
 
 impl Storage for WalStorage {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let expected = littleraft_wal::Bootstrap {
-            cluster: bootstrap.cluster,
-            replica: bootstrap.replica,
-            initial_members: bootstrap.initial_members.clone(),
-            directory_id: bootstrap.directory_id,
-        };
-        let (wal, recovered) = Wal::open(self.disk.clone(), &self.dir, self.options, &expected)
-            .map_err(open_failed)?;
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        let (wal, recovered) =
+            Wal::open(self.disk.clone(), &self.dir, self.options, new).map_err(open_failed)?;
         if let Some(torn) = &recovered.torn {
             tracing::warn!("{torn}");
         }
-        let mut restored: Restored = recovered.restored;
-        if restored.base.membership.members.is_empty() {
-            let initial_members = recovered.identity.initial_members.iter().cloned();
-            restored.base.membership = Membership::initial(initial_members);
-        }
+        let restored = recovered.restored;
         let directory_id = recovered.identity.directory_id;
         let dir = wal.snapshots_dir();
         let snapshots =
@@ -132,8 +122,11 @@ impl Storage for WalStorage {
         })
     }
 
-    fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        Wal::identity(&*self.disk, &self.dir).map_err(open_failed)
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.opened()
+            .wal
+            .set_identity(identity)
+            .map_err(open_failed)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
@@ -317,9 +310,6 @@ impl SnapshotSink for WalSink {
 pub fn open_failed(error: OpenError) -> StorageError {
     match error {
         OpenError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
-        OpenError::InitialMembersMismatch { .. } | OpenError::Joined { .. } => {
-            StorageError::InitialMembersMismatch(error.to_string().into())
-        }
         _ => StorageError::fatal(error),
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use littleraft_core::Restored;
+use littleraft_core::{LogId, Restored};
 
 use super::disk::TestDisk;
 use super::harness::*;
@@ -13,7 +13,7 @@ use crate::{Options, Wal};
 fn new_directory_is_empty_and_reopening_restores_writes() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, recovered) = open(&disk).expect("opens");
-    assert_eq!(recovered.identity.incarnation, 1);
+    assert_eq!(recovered.identity, identity());
     assert_eq!(recovered.restored, Restored::default());
     let writes = [
         write(1, 3, 1),
@@ -26,7 +26,7 @@ fn new_directory_is_empty_and_reopening_restores_writes() {
     }
     drop(wal);
     let (_wal, recovered) = open(&disk).expect("opens");
-    assert_eq!(recovered.identity.incarnation, 2);
+    assert_eq!(recovered.identity, identity());
     assert_eq!(recovered.restored, model(&writes));
     assert_eq!(recovered.torn, None);
 }
@@ -39,7 +39,7 @@ fn last_entry_is_restored_even_if_it_exceeds_the_limit() {
         tail_bytes: 0,
         ..small()
     };
-    let open = || Wal::open(disk.clone(), Path::new(DIR), options, &bootstrap()).expect("opens");
+    let open = || Wal::open(disk.clone(), Path::new(DIR), options, &identity()).expect("opens");
     let (mut wal, _) = open();
     wal.append(&[&write(1, 3, 1)]).expect("appends");
     drop(wal);
@@ -80,4 +80,33 @@ fn log_survives_many_segments_and_restarts() {
             .expect("reads");
         assert_eq!(read, expected.tail);
     }
+}
+
+/// The first membership of a replica is stored as a base that precedes the first entry.
+#[test]
+fn base_at_index_zero_survives_restarts_and_new_segments() {
+    let disk = Arc::new(TestDisk::default());
+    let mut other = write_with_base(0, 0);
+    other.base.as_mut().unwrap().membership.version = 7;
+    // A replica that crashes before it stores its cluster id may store another base later.
+    let mut writes = vec![other, write_with_base(0, 0)];
+    // Each write replaces the entries of the previous one, so that the oldest segments are dropped.
+    writes.extend((1..60).map(|term| write(1, 3, term)));
+    for (count, write) in (1..).zip(&writes) {
+        let (mut wal, _) = open(&disk).expect("opens");
+        wal.append(&[write]).expect("appends");
+        if count % 2 == 0 {
+            wal.checkpoint().expect("checkpoints");
+        }
+        wal.maintenance().expect("upkeep");
+        let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
+        assert_eq!(recovered.restored, model(&writes[..count]));
+        assert_eq!(recovered.restored.base.position, LogId::default());
+        assert_eq!(recovered.restored.base.membership.members.len(), 1);
+    }
+    let first = Path::new(DIR).join("0000000000000001.log");
+    assert!(
+        !disk.paths().contains(&first),
+        "it should have been dropped"
+    );
 }

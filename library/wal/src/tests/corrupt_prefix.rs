@@ -52,7 +52,7 @@ fn closed_log() -> (Arc<TestDisk>, Restored) {
 
 fn compact(disk: &TestDisk, index: u64, term: u64) -> Result<bool, OpenError> {
     let state = write_with_base(index, term).base.unwrap();
-    drop_corrupt_prefix(disk, Path::new(DIR), bootstrap().directory_id, &state)
+    drop_corrupt_prefix(disk, Path::new(DIR), identity().directory_id, &state)
 }
 
 #[test]

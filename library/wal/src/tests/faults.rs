@@ -5,11 +5,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft_core::{Entry, HardState, LogId, Member, ReplicaId, Vote, Write};
+use littleraft_core::{Entry, HardState, LogId, MemberId, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
-use crate::{AppendError, Bootstrap, OpenError, ReadError, Wal};
+use crate::{AppendError, OpenError, ReadError, Wal};
 
 #[test]
 fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
@@ -289,7 +289,7 @@ fn vote_and_base_survive_compaction() {
     let vote = Write {
         hard_state: HardState {
             term: 42,
-            vote: Some(Vote::new(ReplicaId(3), 7)),
+            vote: Some(MemberId::new(3, 7)),
             ..HardState::default()
         },
         ..write(1, 0, 1)
@@ -329,50 +329,6 @@ fn directory_lock_is_exclusive() {
     drop(wal);
     open(&disk).expect("a reader should not hold the lock");
     assert_eq!(reader.read(1, 9, 9).expect("reads").len(), 0);
-}
-
-#[test]
-fn mismatched_identity_is_rejected() {
-    let disk = Arc::new(TestDisk::default());
-    open(&disk).expect("opens");
-    let rejected = |bootstrap: &Bootstrap| {
-        let opened = Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
-        opened.map(|_| ()).expect_err("identity should be rejected")
-    };
-    let mut other = bootstrap();
-    other.cluster = 1;
-    let error = rejected(&other);
-    assert!(
-        matches!(error, OpenError::ClusterMismatch { .. }),
-        "{error}"
-    );
-    other = bootstrap();
-    other.replica = ReplicaId(1);
-    let error = rejected(&other);
-    assert!(
-        matches!(error, OpenError::ReplicaMismatch { .. }),
-        "{error}"
-    );
-    other = bootstrap();
-    other.initial_members.push(Member::voter(3, "c:3"));
-    let error = rejected(&other);
-    assert!(error.to_string().contains("1=a:1,2=b:2,3=c:3"), "{error}");
-    other.initial_members.clear();
-    Wal::open(disk.clone(), Path::new(DIR), small(), &other)
-        .expect("an empty member list should be accepted");
-}
-
-/// A replica would otherwise treat the directory as having no log, and could refuse to start instead
-/// of repairing it.
-#[test]
-fn log_without_an_identity_file_is_corrupt() {
-    let (disk, dir) = (Arc::new(TestDisk::default()), Path::new(DIR));
-    assert!(matches!(Wal::identity(&*disk, dir), Ok(None)));
-    open(&disk).expect("opens");
-    crate::Disk::remove(&*disk, &dir.join("identity")).expect("removes");
-    for result in [Wal::identity(&*disk, dir).map(drop), open(&disk).map(drop)] {
-        assert!(matches!(result, Err(OpenError::Corrupt(_))), "{result:?}");
-    }
 }
 
 #[test]
@@ -589,7 +545,7 @@ fn base_frees_space_for_earlier_writes() {
     let last = writes[0].entries[0].position.index;
     // The snapshot index advances in small steps, as it does while a member catches up. The first
     // steps do not free a segment.
-    for base in 1.. {
+    for base in (1..).step_by(3) {
         assert!(base < 100, "space should have been freed");
         writes.push(write_with_base(base, 1));
         if wal.append(&writes.iter().collect::<Vec<_>>()).is_ok() {

@@ -5,20 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_core::{
-    Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, SnapshotMeta,
-    Vote, Write,
+    Entry, EntryKind, HardState, Identity, LogId, Member, MemberId, Membership, ReplicaId,
+    Restored, SnapshotMeta, Write,
 };
 
 use super::disk::TestDisk;
-use crate::{Bootstrap, OpenError, Options, RecoveredLog, Wal};
+use crate::{OpenError, Options, RecoveredLog, Wal};
 
 pub(super) const DIR: &str = "data";
 
-pub(super) fn bootstrap() -> Bootstrap {
-    Bootstrap {
+pub(super) fn identity() -> Identity {
+    Identity {
         cluster: 0xc1,
         replica: ReplicaId(2),
-        initial_members: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
         directory_id: 0x1234_5678,
     }
 }
@@ -31,7 +30,7 @@ pub(super) fn small() -> Options {
 }
 
 pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, RecoveredLog), OpenError> {
-    Wal::open(disk.clone(), Path::new(DIR), small(), &bootstrap())
+    Wal::open(disk.clone(), Path::new(DIR), small(), &identity())
 }
 
 pub(super) fn entry(index: u64, term: u64, payload: &[u8]) -> Entry {
@@ -52,7 +51,7 @@ pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
         number: 0,
         hard_state: HardState {
             term,
-            vote: Some(Vote::new(ReplicaId(term), 7)),
+            vote: Some(MemberId::new(term, 7)),
             committed: first.saturating_sub(1),
             ..HardState::default()
         },

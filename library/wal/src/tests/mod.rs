@@ -6,6 +6,7 @@ mod crash;
 mod disk;
 mod faults;
 mod harness;
+mod identity;
 mod snapshots;
 mod survivor;
 mod truncation;

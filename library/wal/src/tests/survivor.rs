@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use littleraft_core::{
-    Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Vote, Write,
+    Codec, Entry, EntryKind, HardState, LogId, Member, MemberId, Membership, Restored, Write,
 };
 
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::recovery_plan::{FormerCluster, Plan};
-use crate::{Bootstrap, Disk, OfflineWal, OpenError, Rewrite, Wal};
+use crate::recovery_plan::Plan;
+use crate::{Disk, OfflineWal, OpenError, Rewrite};
 
 const NEW: u64 = 0xc2;
 
@@ -41,7 +41,7 @@ fn alone() -> Write {
         number: 0,
         hard_state: HardState {
             term: 9,
-            vote: Some(Vote::new(ReplicaId(2), 7)),
+            vote: Some(MemberId::new(2, 7)),
             committed: 14,
             ..HardState::default()
         },
@@ -53,7 +53,6 @@ fn alone() -> Write {
 fn rewrite() -> Rewrite {
     Rewrite {
         cluster: NEW,
-        initial_members: vec![Member::voter(2, "b:2")],
         write: alone(),
     }
 }
@@ -98,7 +97,7 @@ fn recover(disk: &Arc<TestDisk>) -> Result<(), OpenError> {
 fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
     let (mut wal, recovered) = open(disk).unwrap_or_else(|error| panic!("{at}: {error}"));
     assert_eq!(recovered.identity.cluster, NEW, "{at}");
-    assert_eq!(recovered.identity.directory_id, bootstrap().directory_id);
+    assert_eq!(recovered.identity.directory_id, identity().directory_id);
     assert_eq!(recovered.restored, after(), "{at}");
     // The log is still writable, and the recovery's write is not repeated.
     wal.append(&[&write(15, 2, 10)]).expect("appends");
@@ -114,7 +113,7 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
     let image = disk.after_power_cut();
     let (_wal, recovered) = open(&image).unwrap_or_else(|error| panic!("{at}: {error}"));
     let found = (recovered.identity.cluster, recovered.restored);
-    let is_old = found == (bootstrap().cluster, before());
+    let is_old = found == (identity().cluster, before());
     assert!(is_old || found == (NEW, after()), "{at}: {found:?}");
     let again = disk.after_power_cut();
     recover(&again).unwrap_or_else(|error| panic!("{at}: {error}"));
@@ -208,7 +207,7 @@ fn inspection_is_read_only_and_takes_the_lock() {
     disk.take_ops();
     let looked_at = survivor(&disk);
     assert_eq!(*looked_at.restored(), before());
-    assert_eq!(looked_at.identity().cluster, bootstrap().cluster);
+    assert_eq!(looked_at.identity().cluster, identity().cluster);
     assert!(!looked_at.is_recovered() && !looked_at.is_unfinished());
     assert!(looked_at.snapshots().list().expect("none").is_empty());
     let error = open(&disk)
@@ -234,62 +233,7 @@ fn inspection_is_read_only_and_takes_the_lock() {
     assert!(empty.paths().is_empty());
 }
 
-/// The directory must open with the settings from before the recovery, and with settings that list
-/// only the survivor. Any other settings belong to a different replica or cluster.
-#[test]
-fn recovered_directory_accepts_only_old_and_new_settings() {
-    let disk = written();
-    recover(&disk).expect("recovery should succeed");
-    let open_as =
-        |bootstrap: &Bootstrap| Wal::open(disk.clone(), Path::new(DIR), small(), bootstrap);
-    let left = Bootstrap {
-        cluster: 0xabcd,
-        initial_members: vec![Member::voter(2, "b:2")],
-        ..bootstrap()
-    };
-    let joined = Bootstrap {
-        cluster: NEW,
-        initial_members: Vec::new(),
-        ..bootstrap()
-    };
-    for fits in [&bootstrap(), &left, &joined] {
-        let (_, recovered) = open_as(fits).expect("settings should be accepted");
-        assert_eq!(recovered.identity.cluster, NEW);
-        assert_eq!(recovered.identity.initial_members, left.initial_members);
-    }
-    let others = [
-        (
-            Bootstrap {
-                replica: ReplicaId(1),
-                ..bootstrap()
-            },
-            "belongs to cluster",
-        ),
-        (
-            Bootstrap {
-                cluster: 0xdd,
-                ..bootstrap()
-            },
-            "belongs to cluster 00000000000000c1, not to 00000000000000dd",
-        ),
-        (
-            Bootstrap {
-                initial_members: vec![Member::voter(2, "b:2"), Member::voter(3, "c:3")],
-                ..bootstrap()
-            },
-            "was bootstrapped by 2=b:2 when it was recovered, and by 1=a:1,2=b:2 before, but 2=b:2,3=c:3 was given",
-        ),
-    ];
-    for (other, message) in others {
-        let error = open_as(&other)
-            .map(drop)
-            .expect_err("settings should be rejected");
-        assert!(error.to_string().contains(message), "{error}");
-    }
-}
-
-/// A recovered cluster can lose its majority again. A second recovery keeps the newer entries, and
-/// the directory can still be opened with the original settings.
+/// A recovered cluster can lose its majority again. A second recovery keeps the newer entries.
 #[test]
 fn recovered_replica_can_be_recovered_again() {
     let disk = written();
@@ -348,10 +292,9 @@ fn corrupt_newer_or_foreign_plan_is_rejected() {
     );
 }
 
-/// A repair moves the files aside one by one. The settings of a recovered directory may predate the
-/// recovery, and must not prevent the next start from continuing that repair.
+/// A repair moves the files aside one by one. If it is interrupted, the next start must continue it.
 #[test]
-fn partly_moved_directory_is_corrupt_despite_former_settings() {
+fn partly_moved_directory_is_corrupt() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
     drop(open(&disk).expect("opens"));
@@ -393,20 +336,15 @@ fn plan_without_its_log_is_corruption() {
 fn p59_plan_without_entries_is_corruption() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
-    let identity = survivor(&disk).identity();
+    let recovered = survivor(&disk).identity();
     let plan = Plan {
         cluster: NEW,
-        initial_members: Vec::new(),
-        former: FormerCluster {
-            cluster: bootstrap().cluster,
-            initial_members: Vec::new(),
-        },
         write: Write {
             entries: [].into(),
             ..alone()
         },
     };
-    plan.store(&*disk, Path::new(DIR), &identity)
+    plan.store(&*disk, Path::new(DIR), &recovered)
         .expect("plan should be stored");
     let Err(OpenError::Corrupt(corruption)) = open(&disk) else {
         panic!("expected a corruption error");

@@ -120,13 +120,14 @@ fn open_log_detects_lost_files() {
     }
 }
 
-/// A repair is rejected if the corrupt log is newer than the leader's log. For that check to work,
-/// `last` must not be lower than the last readable entry.
+/// A repair must not erase a log whose hard state records a divergence, so an I/O error must not
+/// hide the hard state.
 #[test]
-fn repair_sees_the_readable_entries_or_an_error() {
+fn repair_sees_the_readable_hard_state_or_an_error() {
     let (disk, wal) = finished(&[write(1, 3, 1)]);
     drop(wal);
-    let read = |disk: &TestDisk| CorruptDirectory::read(disk, Path::new(DIR)).map(|dir| dir.last);
+    let read =
+        |disk: &TestDisk| CorruptDirectory::read(disk, Path::new(DIR)).map(|dir| dir.hard_state);
     for path in files(&disk) {
         let image = disk.after_kill();
         image.fail_reads(&path);
@@ -140,5 +141,5 @@ fn repair_sees_the_readable_entries_or_an_error() {
         &first_segment(),
         disk.bytes(&first_segment())[..1024].to_vec(),
     );
-    assert_eq!(read(&disk).expect("reads").index, 3);
+    assert_eq!(read(&disk).expect("reads"), write(1, 3, 1).hard_state);
 }

@@ -92,7 +92,7 @@ fn wire_format_document_matches_the_codec() {
     let sources = [
         "library/core/src/message.rs",
         "library/core/src/codec/fields.rs",
-        "library/littleraft/src/client/request.rs",
+        "library/core/src/join.rs",
     ];
     for path in sources {
         let code = read(path);

@@ -7,7 +7,7 @@ use crate::repository::{files, read};
 
 const ERROR_REFERENCE: &str = "docs/reference/errors.md";
 
-/// The error types that can terminate the server, by source file.
+/// The error types that can terminate the server or prevent its start, by source file.
 const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("apps/server/src/config/error.rs", &["ConfigError"]),
     ("apps/server/src/serve/error.rs", &["ServeError"]),
@@ -18,8 +18,9 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
         "library/engine/src/error/mod.rs",
         &["StorageError", "StopReason"],
     ),
+    ("library/engine/src/error/join.rs", &["JoinError"]),
     ("library/engine/src/error/start.rs", &["StartError"]),
-    ("library/node/src/repair/error.rs", &["RepairError"]),
+    ("library/node/src/join/repair/error.rs", &["RepairError"]),
     (
         "library/wal/src/error.rs",
         &["Corruption", "OpenError", "AppendError"],
@@ -33,6 +34,7 @@ const DISTINCTIVE_LEN: usize = 18;
 const LIBRARY_ONLY: &[&str] = &[
     "is not among the members",
     "the state machine contains data from outside the cluster",
+    "waiting to be initialized, or to be added to a cluster",
     "is zero or appears twice",
     "all members are witnesses, so none can become leader",
     "is a witness and cannot have a state machine",
@@ -115,6 +117,7 @@ fn server_sources() -> String {
         "apps/server/cli",
         "apps/common",
         "library/littleraft",
+        "library/core",
         "library/engine",
         "library/node",
         "library/tools",

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arbtest::arbitrary::{Result, Unstructured};
-use littleraft_core::{HardState, LogId, Member, ReplicaId, Write};
+use littleraft_core::{HardState, Identity, LogId, ReplicaId, Write};
 use littleraft_sim::SimDisk;
-use littleraft_wal::{Bootstrap, OfflineWal, Options, Rewrite, SnapshotStore, Wal};
+use littleraft_wal::{OfflineWal, Options, Rewrite, SnapshotStore, Wal};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
@@ -22,11 +22,10 @@ const OPTIONS: Options = Options {
 const MAX_AMPLIFICATION: usize = 32;
 const SLACK_BYTES: usize = 4 << 20;
 
-fn bootstrap() -> Bootstrap {
-    Bootstrap {
+fn identity() -> Identity {
+    Identity {
         cluster: 0xc1,
         replica: ReplicaId(2),
-        initial_members: vec![Member::voter(1, "a:1"), Member::voter(2, "b:2")],
         directory_id: 0x1234_5678,
     }
 }
@@ -55,7 +54,7 @@ pub fn run_log(u: &mut Unstructured<'_>) -> Result<()> {
 
 /// Writes a short log that spans a few segments.
 fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<LogId> {
-    let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
+    let opened = Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &identity());
     let (mut wal, _) = opened.expect("opening an empty disk should succeed");
     let mut last = LogId::default();
     for _ in 0..u.int_in_range(0..=12)? {
@@ -102,7 +101,6 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -
     };
     let rewrite = Rewrite {
         cluster: 0xc2,
-        initial_members: vec![Member::voter(2, "b:2")],
         write,
     };
     survivor.rewrite(rewrite).expect("write should succeed");
@@ -113,7 +111,7 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -
 /// second open must succeed too, unless checksums were forged. With forged checksums, the second
 /// open may detect corruption that the first open did not check for.
 fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
-    let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &bootstrap());
+    let open = || Wal::open(disk.clone(), Path::new(DIR), OPTIONS, &identity());
     let Ok((mut wal, recovered)) = open() else {
         return;
     };

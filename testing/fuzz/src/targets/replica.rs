@@ -2,14 +2,13 @@
 
 use arbtest::arbitrary::{Result, Unstructured};
 use littleraft_core::{
-    Config, Identity, Input, LogId, Member, Membership, Message, Now, Raft, ReplicaId, Restored,
-    SnapshotMeta,
+    Config, Identity, Input, LogId, Member, MemberId, Membership, Message, Now, Raft, ReplicaId,
+    Restored, SnapshotMeta,
 };
 
-use crate::values::{body, number, optional, proposal};
+use crate::values::{body, member_id, number, proposal};
 
 const CLUSTER: u64 = 9;
-const DIRECTORY_IDS: u64 = 100;
 const INPUTS_MAX: usize = 40;
 const TIME_STEP_NS: u64 = 150_000_000;
 
@@ -36,13 +35,13 @@ fn input(u: &mut Unstructured<'_>, replica: &Replica) -> Result<Input> {
             let from = u.int_in_range(2..=3)?;
             Input::Message(Box::new(Message {
                 cluster: CLUSTER,
-                instance: None,
-                from: ReplicaId(from),
-                to: ReplicaId(1),
-                from_directory_id: DIRECTORY_IDS + from,
-                bound_in: 0,
-                to_directory_id: optional(u, |_| Ok(DIRECTORY_IDS + 1))?,
-                incarnation: u.int_in_range(1..=2)?,
+                from: if u.ratio(9, 10)? {
+                    MemberId::new(from, from)
+                } else {
+                    member_id(u)?
+                },
+                to: replica.raft.config().id,
+                process: u.int_in_range(1..=2)?,
                 term: if u.ratio(1, 20)? {
                     number(u)?
                 } else {
@@ -62,13 +61,14 @@ struct Replica {
 
 impl Replica {
     fn new() -> Self {
-        let initial_members: Vec<Member> = (1..=3).map(|id| Member::voter(id, "")).collect();
+        let initial_members = (1..=3).map(|id| Member {
+            directory_id: Some(id),
+            ..Member::voter(id, "")
+        });
         let identity = Identity {
             cluster: CLUSTER,
             replica: ReplicaId(1),
-            directory_id: DIRECTORY_IDS + 1,
-            incarnation: 1,
-            initial_members: initial_members.clone(),
+            directory_id: 1,
         };
         let restored = Restored {
             base: SnapshotMeta {
@@ -79,7 +79,7 @@ impl Replica {
             ..Restored::default()
         };
         let now = Now::default();
-        let raft = Raft::new(Config::new(&identity), restored, now);
+        let raft = Raft::new(Config::new(&identity, 0), restored, now);
         Self {
             raft: raft.expect("config should be valid"),
             now,

@@ -14,7 +14,7 @@ use littleraft_core::message::Body;
 use littleraft_core::{Now, Raft};
 use littleraft_engine::raw::Kind;
 use littleraft_engine::{EngineInput, ReadTask};
-use littleraft_node::{NodeInput, PeerReply, SharedStatus};
+use littleraft_node::{NodeInput, SharedStatus};
 
 use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;
@@ -50,11 +50,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
     pub(super) fn status(&self) -> &Arc<SharedStatus> {
         each!(self, replica => replica.node.status())
-    }
-
-    /// Returns the description that the replica gives to its peers.
-    pub(super) fn peer_info(&self) -> PeerReply {
-        PeerReply::new(&self.status().get())
     }
 
     /// Stops the engine, and returns the node.
@@ -168,18 +163,11 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn give(&mut self, input: impl Into<NodeInput<Probe<M>>>) {
-        match (self, input.into()) {
-            (Self::Full(replica), input) => replica.give(input),
-            (Self::Witness(replica), NodeInput::Engine(input)) => for_witness(input)
+        match self {
+            Self::Full(replica) => replica.give(input),
+            Self::Witness(replica) => for_witness(input.into())
                 .into_iter()
-                .for_each(|it| replica.give(it)),
-            (Self::Witness(replica), NodeInput::Stop(why)) => replica.give(NodeInput::Stop(why)),
-            (Self::Witness(replica), NodeInput::Unreadable(found)) => {
-                replica.give(NodeInput::Unreadable(found))
-            }
-            (Self::Witness(replica), NodeInput::Finished(job, is_complete)) => {
-                replica.give(NodeInput::Finished(job, is_complete))
-            }
+                .for_each(|input| replica.give(input)),
         }
     }
 
@@ -223,9 +211,20 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 }
 
-/// Converts an input for a witness's engine. Proposals and reads fail, because a witness does not
-/// serve them.
-fn for_witness<M: RawStateMachine<Response: Debug>>(
+/// Converts an input for a witness. Proposals and reads fail, because it does not serve them.
+pub(super) fn for_witness<M: RawStateMachine<Response: Debug>>(
+    input: NodeInput<Probe<M>>,
+) -> Option<NodeInput<WitnessMachine<M>>> {
+    Some(match input {
+        NodeInput::Engine(input) => NodeInput::Engine(for_witness_engine(input)?),
+        NodeInput::Initialize(members) => NodeInput::Initialize(members),
+        NodeInput::Stop(reason) => NodeInput::Stop(reason),
+        NodeInput::Unreadable(found) => NodeInput::Unreadable(found),
+        NodeInput::Finished(job, is_complete) => NodeInput::Finished(job, is_complete),
+    })
+}
+
+fn for_witness_engine<M: RawStateMachine<Response: Debug>>(
     input: EngineInput<Probe<M>>,
 ) -> Option<EngineInput<WitnessMachine<M>>> {
     Some(match input {

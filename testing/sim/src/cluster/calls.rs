@@ -11,6 +11,7 @@ use std::time::Duration;
 use littleraft::error::{ProposeError, UnknownCause};
 use littleraft::raw::RawStateMachine;
 
+use super::any_replica::AnyReplica;
 use super::fault::Fault;
 use super::ledger::{Incarnation, Ledger};
 use super::world::World;
@@ -51,8 +52,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Captures the current state of a replica, or returns `None` if it does not serve clients.
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let host = self.hosts.get(&id)?;
-        let running = host.running.as_ref().filter(|_| self.serves_clients(id))?;
-        let has_backlog = || {
+        let running = host.running.as_ref();
+        if !self.serves_clients(id) {
+            return None;
+        }
+        let is_slow = host.is_slow || host.was_slow_in == Some(host.start);
+        let has_backlog = |running: &AnyReplica<M>| {
             running.raft().applied() < running.raft().last().index || running.open_requests() > 0
         };
         Some(Call {
@@ -62,10 +67,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             },
             at: host.clock.shows(self.now),
             timeout: host.setup.engine.timeout,
-            installs: running.installs(),
-            term: running.raft().term(),
+            installs: running.map_or(0, AnyReplica::installs),
+            term: running.map_or(0, |running| running.raft().term()),
             only_in: None,
-            is_lagging: (host.is_slow || host.was_slow_in == Some(host.start)) && has_backlog(),
+            is_lagging: running.is_none_or(|running| is_slow && has_backlog(running)),
         })
     }
 
@@ -91,9 +96,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
                 ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
                 ProposeError::Busy => self.environment.has_little_room() || then.is_lagging,
-                ProposeError::Repairing => {
-                    self.disks.is_some() || self.checks.has_lost_directory(then.incarnation.id)
-                }
+                ProposeError::Repairing => is_late && self.data_loss.is_some(),
                 // Simulated commands are never too large.
                 _ => false,
             };

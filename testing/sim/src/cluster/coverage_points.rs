@@ -28,11 +28,11 @@ const REACHED: &[&str] = &[
     "write blocked by a full disk",
     "forged message delivered",
     "fetched entries no longer in the log",
-    "clone requested votes",
-    "two directories campaigned in one term",
+    "removal notice for another directory delivered",
+    "leftover process rejected",
+    "replica joined beside a fault",
     "removal rejected beside a fault",
     "failed member removed",
-    "clone requested re-admission",
     "read error while running",
     "read error during startup",
     "power failure during startup",
@@ -44,13 +44,15 @@ const REACHED: &[&str] = &[
     "member priority set",
     "permanent learner present",
     "member replaced",
-    "replica joined through a member",
-    "retried join already accepted",
+    "request submitted to a joining replica",
+    "replica killed while joining",
+    "address corrected by the operator",
     "replica discovered at an unrecorded address",
     "two replicas swapped addresses",
     "all replicas but one moved at once",
     "session expired",
     "disk wiped",
+    "disk wiped with the member file",
     "corruption detected",
     "lost replica replaced",
     "replica ID reused",
@@ -62,7 +64,7 @@ const REACHED: &[&str] = &[
     "unreadable old data led to a repair",
     "power failure during a repair",
     "replica stopped during a repair",
-    "quorum with a member re-admitted while a peer was offline",
+    "quorum with a member replaced while a peer was offline",
     "write issued during sync",
     "quorum lost",
     "quorum-loss recovery interrupted",
@@ -84,15 +86,35 @@ const REACHED: &[&str] = &[
     "stale reads",
 ];
 
+/// The ways to start, and the crashes during them, which both modes must reach.
+const STARTS: &[&str] = &[
+    "cluster bootstrapped from configured members",
+    "cluster initialized on the founder",
+    "cluster initialized on another member",
+    "cluster initialized at every start",
+    "cluster imported with several members",
+    "cluster restored on all members",
+    "cluster restored on the founder only",
+    "idle replica added by the operator",
+    "replica added itself",
+    "power failure during a bootstrap",
+    "power failure during an import",
+    "power failure while entering a cluster",
+];
+
 /// Returns the count of every coverage point of the default mode, or of the disk-fault mode.
 pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: bool) -> Coverage {
     let mut coverage = if has_disk_faults {
         let faults = DiskFault::ALL.into_iter().map(DiskFault::name);
-        Coverage::of(faults.chain(disk_faults::REACHED.iter().copied()))
+        Coverage::of(faults.chain([disk_faults::REACHED, STARTS].concat()))
     } else {
         let faults = Fault::ALL.into_iter().map(Fault::name);
         let damage = Corruption::ALL.into_iter().map(Corruption::name);
-        Coverage::of(faults.chain(damage).chain([REACHED, SITUATIONS].concat()))
+        Coverage::of(
+            faults
+                .chain(damage)
+                .chain([REACHED, STARTS, SITUATIONS].concat()),
+        )
     };
     let counts = reached.iter();
     counts.for_each(|(name, count)| coverage.count(name, *count));

@@ -12,8 +12,7 @@ use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn send(&mut self, to: u64, message: Message) {
-        let from = message.from.0;
+    pub(super) fn send(&mut self, from: u64, to: u64, message: Message) {
         let environment = if self.faults.allows(Fault::Loss) {
             self.environment
         } else {
@@ -25,13 +24,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_doubted = is_cut || self.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
-            self.at(after, SimEvent::Unreachable { id: from, peer: to });
+            self.at(
+                after,
+                SimEvent::Unreachable {
+                    id: from,
+                    peer: message.to,
+                },
+            );
         }
         if is_cut || self.random.chance(environment.loss) {
             return;
         }
         if let Some(links) = &mut self.links {
-            if let Some(after) = links.transmit(self.now, to, &message, &mut self.random) {
+            if let Some(after) = links.transmit(self.now, (from, to), &message, &mut self.random) {
                 self.at(after, SimEvent::Arrive(to, Box::new(message)));
             }
             return;
@@ -57,24 +62,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn arrive(&mut self, to: u64, message: &Message) {
         let message = self.carried(message);
-        let Some(host) = self.hosts.get_mut(&to).filter(|it| it.running.is_some()) else {
+        let Some(host) = self.hosts.get_mut(&to) else {
             return;
         };
-        match &message.body {
-            Body::Pong(ping, _) => {
-                let sender = host
-                    .running
-                    .as_ref()
-                    .and_then(|it| it.membership().member(message.from));
-                if sender.is_some_and(|it| it.address != ping.target) {
+        match (&host.running, &message.body) {
+            (Some(running), Body::Pong(ping, _)) => {
+                let sender = running.membership().member(message.from.replica);
+                if sender.is_some_and(|member| member.address != ping.target) {
                     self.reach("replica discovered at an unrecorded address");
                 }
             }
-            Body::Ping(_) => {}
-            _ if message.to.0 != to => {}
+            (None, _) | (_, Body::Ping(_) | Body::Join(_) | Body::JoinReply(_)) => {}
+            _ if message.to.replica.0 != to => {}
             _ => {
                 host.received_at = self.now;
-                self.checks.arrives(self.now, &message);
+                if message.cluster == self.cluster {
+                    self.checks.arrives(self.now, &message);
+                }
             }
         }
         self.give(to, EngineInput::message(message.into()));

@@ -20,9 +20,11 @@ pub(super) const SECTOR_BYTES: usize = 512;
 /// The directory for the state machine's files.
 pub(super) const MACHINE_DIR: &str = "machine";
 
-/// The mount point of the volume that holds the log and the state machine's files. It determines
-/// the path of the outer member file, which is not on that volume.
-pub(super) const DATA_DIR: &str = "/data";
+/// The data directory. It is absolute, so that the path of the outer member file does not depend on
+/// the working directory.
+pub(super) const LOG_DIR: &str = "/replica";
+pub(super) const SNAPSHOTS_DIR: &str = "/replica/snapshots";
+pub(super) const MANIFEST: &str = "/replica/manifest";
 
 /// A kind of disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +45,7 @@ struct State {
     durable: BTreeMap<PathBuf, usize>,
     /// The renames of directories, and those across directories, that are not durable yet.
     moves: Vec<Move>,
-    /// Whether `DATA_DIR` is a file system of its own.
+    /// Whether `LOG_DIR` is a file system of its own.
     is_mounted: bool,
     locks: BTreeSet<PathBuf>,
     operations: u64,
@@ -175,6 +177,20 @@ impl SimDisk {
         });
         state.live.insert(path.to_path_buf(), id);
         state.durable.insert(path.to_path_buf(), id);
+    }
+
+    /// Returns the number of operations so far that could have changed the disk.
+    pub(super) fn operations(&self) -> u64 {
+        self.state().operations
+    }
+
+    /// Returns the contents of all files.
+    pub(super) fn contents(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let state = self.state();
+        let files = state.live.iter();
+        files
+            .map(|(path, id)| (path.clone(), state.files[*id].bytes.clone()))
+            .collect()
     }
 
     pub(super) fn is_mounted(&self) -> bool {
@@ -502,8 +518,8 @@ impl Disk for SimDisk {
 
     fn device(&self, path: &Path) -> Option<u64> {
         let state = self.state();
-        if path == Path::new(DATA_DIR) {
-            return Some(state.is_mounted.into());
+        if state.is_mounted && path == Path::new(LOG_DIR) {
+            return Some(1);
         }
         let exists = state.live.keys().any(|file| file.starts_with(path));
         (exists || path.parent().is_none()).then_some(0)

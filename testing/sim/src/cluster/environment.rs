@@ -103,6 +103,16 @@ impl Environment {
         }
     }
 
+    /// Returns these parameters with frequent message loss, duplication and long delays.
+    pub(super) fn with_loss(self) -> Self {
+        Self {
+            loss: 100,
+            copies: 200,
+            late: 200,
+            ..self
+        }
+    }
+
     /// Returns the parameters for the fault-free phase, which has only short delays.
     pub(super) fn calm(self) -> Self {
         Self {

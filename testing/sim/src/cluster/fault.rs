@@ -41,8 +41,8 @@ pub(super) enum Fault {
     WipedMajority,
     /// A leader steps down during a log read, and the entries being read are overwritten.
     LateRead,
-    /// A clone of a data directory runs alongside the original.
-    ClonedDirectory,
+    /// The cluster starts with an imported or restored state.
+    InitialState,
     /// Replicas restart at different addresses.
     Move,
     /// A new replica joins through an existing member.
@@ -81,7 +81,7 @@ impl Fault {
         Self::OlderCopy,
         Self::WipedMajority,
         Self::LateRead,
-        Self::ClonedDirectory,
+        Self::InitialState,
         Self::Move,
         Self::Join,
         Self::SlowLinks,
@@ -108,6 +108,16 @@ impl Fault {
                 | Self::OlderCopy
                 | Self::WipedMajority
                 | Self::SlowLinks
+                | Self::InitialState
+        )
+    }
+
+    /// Returns whether the fault can also affect a replica that has no engine.
+    pub(super) fn affects_joiners(self) -> bool {
+        use Fault::{FailedDisk, FullDisk, Isolated, Kill, OneWay, Pause, PowerCut, Wipe};
+        matches!(
+            self,
+            Kill | PowerCut | Isolated | OneWay | Pause | FullDisk | FailedDisk | Wipe
         )
     }
 
@@ -139,7 +149,7 @@ impl Fault {
             Self::Forgery => "fault: forged message",
             Self::TornChange => "fault: partition during membership change",
             Self::OlderCopy => "fault: restore from outdated backups",
-            Self::ClonedDirectory => "fault: cloned data directory",
+            Self::InitialState => "fault: import or restore",
             Self::Move => "fault: address change",
             Self::Join => "fault: new replica joins",
             Self::SlowLinks => "fault: slow links",

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::cluster::{Member, ReplicaId};
 use littleraft::raw::RawStateMachine;
-use littleraft::storage::Identity;
-use littleraft_core::{Entry, Now};
+use littleraft_core::{Entry, MemberId, Now};
 use littleraft_engine::{ApplierConfig, EngineConfig};
-use littleraft_node::{ForeignPeers, MemberFileWriter};
+use littleraft_node::{MemberFileWriter, Mode};
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;
@@ -32,9 +30,12 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The repair in progress, during which the replica is not running.
     pub(super) repair: Option<Repair>,
     pub(super) member_file: Option<MemberFileWriter>,
-    /// The members of other clusters that have pinged this process.
-    pub(super) foreign_peers: ForeignPeers,
+    /// The node of a process without an engine, which is joining or being repaired.
     pub(super) node: Option<AnyNode<M>>,
+    /// The data directory and the process id in this process's latest join request.
+    pub(super) joiner: Option<(MemberId, u64)>,
+    /// The members that its member file listed when this process started.
+    pub(super) former_members: Vec<u64>,
     /// The incarnation number. Events for earlier incarnations are ignored.
     pub(super) start: u64,
     pub(super) busy: BTreeSet<Part>,
@@ -57,23 +58,34 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) last_error: String,
 }
 
+impl<M: RawStateMachine<Response: Debug>> Host<M> {
+    /// Ends the process between two work items.
+    pub(super) fn halt(&mut self) {
+        (self.running, self.node, self.repair) = (None, None, None);
+    }
+
+    /// Returns whether the replica is waiting to enter a cluster, and takes inputs.
+    pub(super) fn is_joining(&self) -> bool {
+        self.node.as_ref().and_then(AnyNode::deadline).is_some()
+    }
+
+    /// Returns the data directory of the running replica.
+    pub(super) fn member_id(&self) -> Option<MemberId> {
+        Some(self.running.as_ref()?.raft().config().id)
+    }
+}
+
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn add_replica(&mut self, id: u64, initial_members: Vec<Member>, is_witness: bool) {
+    /// Adds the host of an idle replica, without starting it.
+    pub(super) fn add_replica(&mut self, id: u64, is_witness: bool) {
         let random = &mut self.random;
-        let directory_id = random.next() | 1;
-        let mut sizes = Random::new(!directory_id);
-        let bootstrap = Identity {
-            cluster: self.cluster,
-            replica: ReplicaId(id),
-            directory_id,
-            initial_members,
-            incarnation: 0,
-        };
+        let mut sizes = Random::new(random.next());
         let setup = Setup {
-            bootstrap,
+            mode: Mode::Idle,
+            initializes: false,
+            join_at: Vec::new(),
             is_witness,
-            heals: self.disks.is_some() || !directory_id.is_multiple_of(3),
-            waits_for_all: self.disks.is_some() && sizes.chance(500),
+            heals: self.disks.is_some() || random.chance(667),
             engine: EngineConfig {
                 timeout: Duration::from_secs(2),
                 // Room for 10 to 300 empty entries.
@@ -103,12 +115,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let host = Host {
             disk: SimDisk::default(),
-            durable: self.checks.add_replica(id, directory_id, is_witness),
+            durable: Durable::default(),
             setup,
             running: None,
             repair: None,
             member_file: None,
-            foreign_peers: ForeignPeers::default(),
+            joiner: None,
+            former_members: Vec::new(),
             node: None,
             start: 0,
             busy: BTreeSet::new(),

@@ -20,9 +20,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// ```
     pub(super) fn replace_while_one_is_away(&mut self) -> Result<(), Violation> {
         let members = self.members();
-        let are_all_full = members
-            .iter()
-            .all(|id| self.checks.members().may_lead(ReplicaId(*id)));
+        let are_all_full = members.iter().all(|id| self.may_lead(*id));
         let is_allowed = self.faults.allows(Fault::Wipe) && !self.may_lose_contact();
         let Ok([lost, away, behind, killed @ ..]) =
             <[u64; 5]>::try_from(self.in_any_order(members))
@@ -39,9 +37,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         while self.data_loss.is_some() && self.now < until {
             self.pass(20 * MILLI)?;
         }
+        self.ensure(self.data_loss.is_none(), "repair", || {
+            format!("a majority is healthy, but {}", self.unsettled())
+        })?;
         self.pass(3 * SECOND)?;
         // The operator may have used a different ID for the replacement.
-        if self.data_loss.is_none() && self.checks.members().is_voter(ReplicaId(lost)) {
+        if self.checks.members().is_voter(ReplicaId(lost)) {
             self.break_down(behind, Fault::Isolated);
             self.commit_by(&[lost])?;
             killed
@@ -52,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 &[lost, away, behind],
                 "one replica was offline while another got a new data directory",
             )?;
-            self.reach("quorum with a member re-admitted while a peer was offline");
+            self.reach("quorum with a member replaced while a peer was offline");
         }
         self.repair_all();
         Ok(())

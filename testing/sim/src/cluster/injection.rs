@@ -8,7 +8,7 @@ use littleraft::cluster::ReplicaId;
 use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::message::{Body, RequestVote, VoteKind};
-use littleraft_core::{Change, Input, LogId, Role};
+use littleraft_core::{Change, Input, LogId, MemberId, Role};
 use littleraft_engine::{ChangeRequest, EngineInput, Responder};
 use littleraft_node::NodeInput;
 
@@ -26,7 +26,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let fault = self.faults.generate(&mut self.random);
         let fault = fault.filter(|fault| !self.must_wait(*fault));
-        let ids: Vec<u64> = self.running().collect();
+        let mut ids: Vec<u64> = self.running().collect();
+        if fault.is_some_and(Fault::affects_joiners) {
+            ids.extend(self.joiners());
+        }
         if let (Some(fault), false) = (fault, ids.is_empty()) {
             let id = self.random.pick(&ids);
             self.log_event(format!("{fault:?} at {id}"));
@@ -134,11 +137,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     .wall_offset = offset;
             }
             Fault::Forgery => self.forge(id),
-            Fault::ClonedDirectory => self.start_clone(id),
             Fault::Move => self.move_to_other_addresses(id),
             Fault::Join => self.join_at(id),
             // These faults have dedicated scenarios or are always active.
             Fault::LateRead
+            | Fault::InitialState
             | Fault::SlowLinks
             | Fault::TornChange
             | Fault::OlderCopy
@@ -151,7 +154,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// removal notice.
     fn forge(&mut self, id: u64) {
         let honest = self.due.values().find_map(|due| match due {
-            SimEvent::Arrive(to, message) if (*to, message.to.0) == (id, id) => {
+            SimEvent::Arrive(to, message) if (*to, message.to.replica.0) == (id, id) => {
                 Some(message.clone())
             }
             _ => None,
@@ -162,9 +165,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let highest = self
             .random
             .pick(&[forged.term + 3, 1 << 21, 1 << 40, u64::MAX]);
-        if self.random.chance(300) {
-            self.got_forged_removal.insert(id);
-            forged.body = Body::Removed(highest);
+        if self.random.chance(400) {
+            forged.body = Body::Removed {
+                committed: LogId::new(highest, highest),
+                is_replaced: false,
+            };
+            if self.random.chance(300) {
+                forged.to.directory_id = self.random.next();
+                self.reach("removal notice for another directory delivered");
+            } else {
+                self.got_forged_removal.insert(id);
+            }
         } else {
             forged.term = highest;
             forged.body = Body::RequestVote(RequestVote {
@@ -180,8 +191,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.reach("forged message delivered");
         self.log_event(format!("{id} receives a forged {:?}", forged.body));
         // Report the forged message to the checks, because it may be the first message that the
-        // receiver sees from a new incarnation of the sender.
-        self.checks.arrives(self.now, &forged);
+        // receiver sees from a new process of the sender.
+        if forged.cluster == self.cluster {
+            self.checks.arrives(self.now, &forged);
+        }
         self.give(id, EngineInput::message(forged));
     }
 
@@ -193,7 +206,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn cut_off(&mut self, id: u64) {
         // False reports must not affect safety, and in particular not leases.
-        self.report_crash(id);
+        if let Some(peer) = self.hosts[&id].member_id() {
+            self.report_crash(peer);
+        }
         let others = self.hosts.keys().copied();
         let links = others.flat_map(|other| [(id, other), (other, id)]);
         self.cut.extend(links);
@@ -230,7 +245,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Drops in-flight messages on partitioned links.
     pub(super) fn drop_partitioned_messages(&mut self) {
         let is_lost = |due: &SimEvent| match due {
-            SimEvent::Arrive(to, message) => self.cut.contains(&(message.from.0, *to)),
+            SimEvent::Arrive(to, message) => self.cut.contains(&(message.from.replica.0, *to)),
             _ => false,
         };
         self.due.retain(|_, due| !is_lost(due));
@@ -260,15 +275,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn end(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         (host.repair, host.node) = (None, None);
-        host.foreign_peers = Default::default();
         if let Some(running) = host.running.take() {
+            let peer = running.raft().config().id;
             running.end_in_the_middle(&host.disk, &mut self.random);
-            self.report_crash(id);
+            self.report_crash(peer);
         }
     }
 
     /// In half of the cases, notifies the other replicas of a crash, as a transport would.
-    fn report_crash(&mut self, peer: u64) {
+    fn report_crash(&mut self, peer: MemberId) {
         if self.random.chance(500) {
             return;
         }
@@ -373,8 +388,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let id = ReplicaId(self.random.pick(members));
         Some(match self.random.below(5) {
-            // Simulates a request from a corrupted clone of the member.
-            4 => Change::Readmit(id, LogId::default()),
+            // Simulates a delayed join request from a data directory that no longer exists.
+            4 => Change::Claim(MemberId::new(id, self.random.next() | 1)),
             0 => Change::SetRole(id, Role::Learner),
             1 => Change::SetRole(id, Role::Voter),
             _ => Change::SetPriority(id, self.random.below(3) as u32),
@@ -400,7 +415,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Starts a new replica with an empty disk. It is not a member yet.
+    /// Starts an idle replica with an empty disk. It is not a member yet.
     pub(super) fn new_replica(&mut self, is_witness: bool) -> u64 {
         let new = self
             .hosts
@@ -408,7 +423,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .last()
             .expect("at least one replica should exist")
             + 1;
-        self.add_replica(new, Vec::new(), is_witness);
+        self.add_replica(new, is_witness);
         self.start(new);
         new
     }

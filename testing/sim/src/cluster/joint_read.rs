@@ -31,7 +31,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn read_with_half_a_quorum(&mut self) -> Result<(), Violation> {
         let is_allowed = self.faults.allows(Fault::TornChange) && !self.may_lose_contact();
         let mut others = self.members();
-        let may_lead = |id: &u64| self.checks.members().may_lead(ReplicaId(*id));
+        let may_lead = |id: &u64| self.may_lead(*id);
         let are_three = others.len() == 3 && others.iter().all(may_lead);
         let Some(leader) = self.leader().filter(|_| is_allowed && are_three) else {
             return Ok(());

@@ -19,9 +19,8 @@ use crate::report::{Violation, ensure};
 /// The time allowed for the other replicas to elect a leader, or for the replica with the last copy
 /// of the data to detect the divergence.
 const PATIENCE: u64 = 20 * SECOND;
-/// A delay that is longer than the bootstrap timeout. The bootstrap timeout is how long an initial
-/// member without data waits for unreachable members.
-const LATE: u64 = 12 * SECOND;
+/// The time for which wiped members are observed.
+const LATE: u64 = 5 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// In some runs, makes all replicas except one lose data.
@@ -100,23 +99,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.check_kept(last, &kept)
     }
 
-    /// Checks that wiped initial members do not bootstrap the cluster again while the replica with
-    /// the last copy of the data is reachable.
+    /// Checks that wiped initial members do not bootstrap the cluster again while another initial
+    /// member has not been wiped, even if that member is down.
     fn empty_majority(&mut self, voters: Vec<u64>) -> Result<(), Violation> {
         let majority = voters.len() / 2 + 1;
         let mut wiped = self.in_any_order(voters);
         let last = wiped.pop().expect("there should be at least three voters");
-        wiped.retain(|id| !self.hosts[id].setup.bootstrap.initial_members.is_empty());
+        let initial = self.initial_members.len();
+        wiped.retain(|id| *id <= initial as u64);
         wiped.truncate(majority);
-        if wiped.len() < majority {
+        if wiped.len() < majority || wiped.len() == initial {
             return Ok(());
         }
         self.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
         let kept = self.begin_last_copy(last);
         for id in &wiped {
-            let directory_id = self.random.next() | 1;
-            let host = self.hosts.get_mut(id).expect("replica should exist");
-            host.setup.bootstrap.directory_id = directory_id;
             self.replace_disk(*id, SimDisk::default());
         }
         let others: Vec<u64> = self
@@ -129,16 +126,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let late = self.random.pick(&[0, SECOND, LATE]);
         self.pass(late)?;
         self.start(last);
-        // While an initial member is bootstrapping, it contacts only the other initial members, and
-        // it stops waiting for them when the bootstrap timeout expires.
-        let is_initial_member = !self.hosts[&last].setup.bootstrap.initial_members.is_empty();
-        let is_asked = is_initial_member && late < LATE;
         let until = self.now + LATE;
         while self.now < until {
             self.pass(20 * MILLI)?;
-            let initial_member = wiped
-                .iter()
-                .find(|id| is_asked && self.claims_leadership(**id));
+            let initial_member = wiped.iter().find(|id| self.claims_leadership(**id));
             self.ensure(initial_member.is_none(), "single bootstrap", || {
                 format!(
                     "wiped replica {initial_member:?} became leader although {last} has all data"

@@ -88,7 +88,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
         let (answer, pending) = Responder::new();
-        self.transfers.push((successor, pending));
+        self.transfers.push((Some(successor), pending));
         let to = Some(ReplicaId(leader));
         let request = TransferRequest { to, answer };
         self.give(successor, EngineInput::TransferLeadership(request));

@@ -56,25 +56,22 @@ impl Links {
     pub(super) fn transmit(
         &mut self,
         now: u64,
-        to: u64,
+        (from, to): (u64, u64),
         message: &Message,
         random: &mut Random,
     ) -> Option<u64> {
-        if self.blackhole == Some(message.from.0) && message.bytes() > MTU {
+        if self.blackhole == Some(from) && message.bytes() > MTU {
             return None;
         }
-        let link = self
-            .links
-            .entry((message.from.0, to))
-            .or_insert_with(|| Link {
-                limits: Limits {
-                    latency: self.limits.latency / random.pick(&[1, 1, 1, 10]),
-                    bytes_per_second: self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]),
-                    ..self.limits
-                },
-                free_at: 0,
-                classes: BTreeMap::new(),
-            });
+        let link = self.links.entry((from, to)).or_insert_with(|| Link {
+            limits: Limits {
+                latency: self.limits.latency / random.pick(&[1, 1, 1, 10]),
+                bytes_per_second: self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]),
+                ..self.limits
+            },
+            free_at: 0,
+            classes: BTreeMap::new(),
+        });
         let duration = link.limits.transfer_time(message.bytes());
         let start = link.free_at.clamp(now, now + link.limits.queue);
         link.free_at = link.free_at.max(now) + duration;

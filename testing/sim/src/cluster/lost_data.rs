@@ -9,19 +9,16 @@ use std::path::{Path, PathBuf};
 use littleraft::cluster::{Membership, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Change, Member, Raft};
-use littleraft_node::Corruption as Found;
+use littleraft_node::{Corruption as Found, Mode};
 
 use super::corruption::Corruption;
-use super::disk::{MACHINE_DIR, SimDisk};
+use super::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR, SimDisk};
 use super::fault::Fault;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
 /// The minimum number of voters that a cluster needs to tolerate the loss of one voter.
 const VOTERS_MIN: usize = 3;
-/// The directory of the log and the snapshots.
-pub(super) const LOG_DIR: &str = "replica";
-pub(super) const SNAPSHOTS_DIR: &str = "replica/snapshots";
 /// The time after which no message related to a membership change can still be in flight.
 pub(super) const QUIET_NANOS: u64 = 2 * SECOND;
 
@@ -98,69 +95,68 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         }
         self.reach("disk wiped");
-        if self.hosts[&id].setup.heals {
-            return self.wipe_volume(id);
+        // A sole initial member would bootstrap again unless its member file lists the others.
+        let members = &self.checks.members().members;
+        let keeps_file = self.recorded_members(id) == Some(members) && self.random.chance(600);
+        self.wipe_volume(id);
+        if keeps_file {
+            return;
         }
-        self.end(id);
+        self.reach("disk wiped with the member file");
         self.replace_disk(id, SimDisk::default());
-        self.give_new_directory(id);
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
-        if host.setup.bootstrap.initial_members.len() == 1 {
-            // If this replica is the only initial member, it would bootstrap the cluster again, so
-            // start it as a new member instead.
-            host.setup.bootstrap.initial_members.clear();
+        let is_removed = self.random.chance(400);
+        if is_removed || self.initial_members.len() == 1 {
+            self.make_idle(id);
         }
-        self.data_loss = Some(DataLoss::Lost(id));
-        self.down(id);
-        self.at(SECOND, SimEvent::Operate);
+        // The operator may remove the member while it is already rejoining.
+        if is_removed {
+            self.data_loss = Some(DataLoss::Lost(id));
+            self.at(SECOND, SimEvent::Operate);
+        }
     }
 
-    /// Deletes all files of a self-healing replica except the outer member file, and restarts it.
-    fn wipe_volume(&mut self, id: u64) {
+    /// Deletes all files of a replica except the outer member file, and restarts it.
+    pub(super) fn wipe_volume(&mut self, id: u64) {
         self.kill(id);
         self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
-        self.give_new_directory(id);
-        self.data_loss = Some(DataLoss::Repairing(id));
-    }
-
-    /// Chooses the id of the data directory that a replica creates if it starts without a log.
-    pub(super) fn prepare_directory(&mut self, id: u64) {
-        if self.disks.is_some() {
-            self.host(id).setup.bootstrap.directory_id = self.random.next() | 1;
-        } else if self.data_loss == Some(DataLoss::Corrupt(id)) && self.log_files(id).is_empty() {
-            self.give_new_directory(id);
+        self.lose_directory(id);
+        if matches!(self.data_loss, None | Some(DataLoss::Corrupt(_))) {
             self.data_loss = Some(DataLoss::Repairing(id));
         }
     }
 
     /// Records that a stopped replica has no log, and creates a new data directory at its next
     /// startup.
-    fn give_new_directory(&mut self, id: u64) {
-        let (directory_id, cluster) = (self.random.next() | 1, self.cluster);
+    fn lose_directory(&mut self, id: u64) {
         self.checks.lose(id);
         let host = self.host(id);
         host.durable.forget();
-        host.setup.bootstrap.directory_id = directory_id;
-        host.setup.bootstrap.cluster = cluster;
         host.is_gone = false;
+    }
+
+    /// Configures a replica to wait until a cluster lists it.
+    fn make_idle(&mut self, id: u64) {
+        let setup = &mut self.host(id).setup;
+        (setup.mode, setup.initializes) = (Mode::Idle, false);
     }
 
     /// Returns whether this member can safely lose its disk a second time. That is the case while
     /// the member is being repaired and the cluster does not yet depend on its new disk.
     fn may_lose_again(&self, id: u64) -> bool {
-        let votes = |membership: &Membership| membership.is_voter(ReplicaId(id));
-        let is_unbound = self.checks.is_lost(id) || !self.checks.memberships().iter().any(votes);
-        self.data_loss == Some(DataLoss::Repairing(id)) && is_unbound
+        let own = self.hosts[&id].member_id();
+        let votes = |membership: &Membership| own.is_some_and(|own| membership.votes(own));
+        self.data_loss == Some(DataLoss::Repairing(id))
+            && (self.checks.is_lost(id) || own.is_some())
+            && !self.checks.memberships().iter().any(votes)
     }
 
     /// Corrupts the new data directory of a member that is being repaired.
     fn corrupt_again(&mut self, id: u64) {
         self.reach("disk corrupted during repair");
         self.kill(id);
-        let manifest = Path::new(LOG_DIR).join("manifest");
-        self.hosts[&id].disk.lose(&manifest);
+        self.hosts[&id].disk.lose(MANIFEST.as_ref());
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Corrupted(id, manifest));
+        self.data_loss = Some(DataLoss::Corrupted(id, MANIFEST.into()));
     }
 
     /// Deletes the snapshots and the state machine's files.
@@ -188,12 +184,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Records that a replica has started. If it has kept its log despite the corruption, it must
     /// again have every entry that it acknowledged.
-    pub(super) fn has_state(&mut self, id: u64) {
+    pub(super) fn note_start(&mut self, id: u64) {
         let lost_state = DataLoss::Corrupted(id, SNAPSHOTS_DIR.into());
-        if self.data_loss == Some(lost_state) || self.data_loss == Some(DataLoss::Corrupt(id)) {
-            self.checks.regain(id);
-            self.data_loss = None;
+        if self.data_loss != Some(lost_state) && self.data_loss != Some(DataLoss::Corrupt(id)) {
+            return;
         }
+        self.checks.regain(id);
+        // Even on its old directory, it may not have its role.
+        self.data_loss = Some(DataLoss::Repairing(id));
     }
 
     /// Detects the end of a repair. Called after each step.
@@ -209,14 +207,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.host(id).is_gone = true;
             return;
         };
-        let directory_id = self.hosts[&id].setup.bootstrap.directory_id;
-        let is_healing = self.data_loss == Some(DataLoss::Repairing(id));
-        if !is_healing || own.directory_id != Some(directory_id) {
-            return;
-        }
-        let is_complete = !own.promote_when_caught_up && !members.is_joint();
-        // From now on, the cluster depends only on the replica's new disk.
-        self.checks.readmitted(id, directory_id);
+        let is_complete = self.data_loss == Some(DataLoss::Repairing(id))
+            && self.hosts[&id].member_id() == Some(own.member_id())
+            && own.replacement.is_none()
+            && !own.promote_when_caught_up
+            && !members.is_joint();
         if is_complete {
             self.reach("member repaired");
             self.log_event(format!("{id} has been repaired"));
@@ -267,10 +262,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// or the corruption must not have affected any of its data.
     pub(super) fn restart_corrupted(&mut self) {
         if let Some(DataLoss::Corrupted(id, _)) = self.data_loss {
-            self.hosts
-                .get_mut(&id)
-                .expect("replica should exist")
-                .running = None;
+            self.host(id).halt();
             self.hosts[&id].disk.survive_kill();
             self.start(id);
         }
@@ -299,14 +291,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.data_loss = Some(DataLoss::Corrupt(id));
                 self.begin_repair(id, found);
             }
-            None if self.disks.is_some() => self.leave_to_operator(id),
-            None => {
-                self.data_loss = Some(DataLoss::Lost(id));
-                let host = self.host(id);
-                (host.running, host.is_gone) = (None, true);
-                self.at(MILLI, SimEvent::Operate);
-            }
+            None => self.leave_to_operator(id),
         }
+    }
+
+    /// Stops a member whose corruption cannot be repaired automatically.
+    pub(super) fn leave_to_operator(&mut self, id: u64) {
+        self.host(id).halt();
+        if self.disks.is_some() {
+            return self.request_wipe(id);
+        }
+        self.data_loss = Some(DataLoss::Lost(id));
+        self.host(id).is_gone = true;
+        self.at(MILLI, SimEvent::Operate);
     }
 
     /// Returns the path that the error must contain. For a missing snapshot, the error can only
@@ -340,7 +337,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             Some(DataLoss::Lost(id)) => {
                 let host = self.hosts.get_mut(&id).expect("replica should exist");
-                (host.running, host.is_gone) = (None, true);
+                host.halt();
+                host.is_gone = true;
                 let is_witness = host.setup.is_witness;
                 // Do not reuse the ID if replicas can move. The new replica would be added at the
                 // address that was originally assigned to this ID, and another replica may have
@@ -359,18 +357,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(after, SimEvent::Operate);
     }
 
-    /// Checks whether the replacement is complete. A delayed message may have bound the member to
-    /// its old data directory again. If self-healing is disabled, the replica is then replaced a
-    /// second time.
     fn poll_replacement(&mut self, new: u64) {
         let member = self.checks.members().member(ReplicaId(new));
-        match member.and_then(|member| member.directory_id) {
-            Some(bound_to) if bound_to == self.hosts[&new].setup.bootstrap.directory_id => {
-                self.reach("lost replica replaced");
-                self.data_loss = None;
-            }
-            Some(_) => self.data_loss = Some(DataLoss::Lost(new)),
-            None => {}
+        if member.is_some_and(|member| self.hosts[&new].member_id() == Some(member.member_id())) {
+            self.reach("lost replica replaced");
+            self.data_loss = None;
         }
     }
 
@@ -379,15 +370,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn return_under_old_id(&mut self, id: u64) -> u64 {
         self.reach("replica ID reused");
         self.replace_disk(id, SimDisk::default());
-        self.give_new_directory(id);
-        let bootstrap = &mut self
-            .hosts
-            .get_mut(&id)
-            .expect("replica should exist")
-            .setup
-            .bootstrap;
-        bootstrap.initial_members.clear();
-        self.checks.readmitted(id, bootstrap.directory_id);
+        self.lose_directory(id);
+        self.make_idle(id);
         self.start(id);
         id
     }
@@ -400,9 +384,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         })
     }
 
-    /// Requests this change through any member except `peer_info`.
-    fn change(&mut self, peer_info: u64, changes: Vec<Change>) {
-        if let Some(by) = self.other_member(peer_info) {
+    /// Requests this change through any member except `except`.
+    fn change(&mut self, except: u64, changes: Vec<Change>) {
+        if let Some(by) = self.other_member(except) {
             self.propose_change(by, changes, None);
         }
     }
@@ -419,14 +403,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 }
 
-/// Returns whether the cluster can tolerate the loss of `id`. All members must be bound to a data
-/// directory, and enough other voters must remain, at least one of which is eligible to become the
-/// leader.
+/// Returns whether the cluster can tolerate the loss of `id`. All members must have exactly one
+/// data directory, and enough other voters must remain, at least one of which is eligible to become
+/// the leader.
 fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
-    let is_bound = |id: &u64| member(id).is_some_and(|member| member.directory_id.is_some());
-    let mut others = settled.voters().filter(|other| other.0 != id);
+    let has_joined = |id: &u64| member(id).is_some_and(|member| member.directories().count() == 1);
+    let mut others = settled.voting_ids().filter(|other| other.replica.0 != id);
     settled.voters().count() >= VOTERS_MIN
         && others.any(|other| settled.may_lead(other))
-        && members.iter().all(is_bound)
+        && members.iter().all(has_joined)
 }

@@ -5,10 +5,11 @@
 //! only use what clients and state machines can observe.
 
 mod any_replica;
+mod bootstrap;
+mod bootstrap_checks;
 mod calls;
 mod checks;
 mod clients;
-mod cloned_replica;
 mod conditions;
 mod corruption;
 mod coverage_points;
@@ -27,6 +28,7 @@ mod hung_disk;
 mod id_reuse;
 mod injection;
 mod isolated_leader;
+mod joining;
 mod joint_read;
 mod last_copy;
 mod late_read;
@@ -38,7 +40,6 @@ mod network;
 mod node;
 mod partial_repair;
 mod paused_round;
-mod peers;
 mod probe;
 mod progress;
 mod quorum_loss;
@@ -61,7 +62,6 @@ mod startup;
 mod stored;
 mod torn_change;
 mod transfers;
-mod two_directories;
 mod unreadable;
 mod voter_change;
 mod world;

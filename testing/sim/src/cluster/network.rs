@@ -4,17 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use littleraft::Pending;
-use littleraft::cluster::{Membership, Message};
-use littleraft::error::MembersError;
+use littleraft::cluster::{Member, Message};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::Change;
-use littleraft_engine::{ChangeRequest, EngineInput, Responder, check_expected, may_be_expected};
 
-use super::any_replica::AnyReplica;
 use super::fault::Fault;
-use super::world::{SimEvent, World, address};
-use crate::clock::MILLI;
+use super::world::{World, address};
 
 /// Faults that can remove a member permanently.
 const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault::LostMajority];
@@ -26,13 +21,6 @@ pub(super) struct Network {
     moved: BTreeMap<u64, String>,
     /// The number of new addresses assigned by moves.
     new_addresses: u64,
-}
-
-/// A replica that has requested to join and has not started yet.
-pub(super) struct Joining {
-    id: u64,
-    contact: u64,
-    pending: Pending<Membership, MembersError>,
 }
 
 impl Network {
@@ -47,41 +35,49 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.faults.allows(Fault::Move)
     }
 
-    /// Returns the host that receives a message from `sender`. Unless replicas can move, every
-    /// address of a replica is an alias for its host, so that wrong ones can be recorded freely.
-    pub(super) fn recipient(&self, sender: &AnyReplica<M>, message: &Message) -> Option<u64> {
-        let address = sender.destination(message)?;
-        let listens = |id: &u64| match self.network.moved.get(id) {
-            Some(moved) => *moved == address,
-            None => {
-                address
-                    .strip_prefix("replica ")
-                    .and_then(|it| it.parse().ok())
-                    == Some(*id)
-            }
-        };
-        if self.has_addresses() {
-            self.hosts.keys().copied().find(listens)
-        } else {
-            Some(message.to.0)
+    /// Returns the host that receives a message. Unless replicas can move, every address of a
+    /// replica is an alias for its host, so that wrong ones can be recorded freely.
+    pub(super) fn recipient(&self, address: &str, message: &Message) -> Option<u64> {
+        let named = message.to.replica.0;
+        if named != 0 && !self.has_addresses() {
+            return Some(named);
         }
-    }
-
-    /// Pairs each message with its recipient.
-    pub(super) fn route(
-        &self,
-        sender: &AnyReplica<M>,
-        messages: Vec<Message>,
-    ) -> Vec<(u64, Message)> {
-        let route = |message| Some((self.recipient(sender, &message)?, message));
-        messages.into_iter().filter_map(route).collect()
+        let mut moved = self.network.moved.iter();
+        let moved = moved
+            .find(|(_, moved)| *moved == address)
+            .map(|(id, _)| *id);
+        let original = address
+            .strip_prefix("replica ")
+            .and_then(|id| id.parse().ok());
+        moved.or(original.filter(|id| !self.network.moved.contains_key(id)))
     }
 
     /// Sends the messages of a running replica.
     pub(super) fn send_from(&mut self, id: u64, messages: Vec<Message>) {
-        let sender = self.hosts[&id].running.as_ref();
-        for (to, message) in sender.map_or(Vec::new(), |it| self.route(it, messages)) {
-            self.send(to, message);
+        for message in messages {
+            let sender = self.hosts[&id].running.as_ref();
+            let address = sender.and_then(|sender| sender.destination(&message));
+            if let Some(to) = address.and_then(|address| self.recipient(&address, &message)) {
+                self.send(id, to, message);
+            }
+        }
+    }
+
+    /// Records the members' actual addresses, as an operator would. If addresses are aliases, a
+    /// wrong one matters only to a member that may have to rejoin.
+    pub(super) fn correct_addresses(&mut self) {
+        let correction = |member: &Member| {
+            let actual = self.network.address_of(member.id.0);
+            let matters = self.has_addresses() || self.hosts[&member.id.0].running.is_none();
+            (matters && actual != member.address).then_some(Change::SetAddress(member.id, actual))
+        };
+        let changes = Vec::from_iter(self.checks.members().members.iter().filter_map(correction));
+        if changes.is_empty() || !self.changes.is_empty() {
+            return;
+        }
+        if let Some(leader) = self.leader() {
+            self.reach("address corrected by the operator");
+            self.propose_change(leader, changes, None);
         }
     }
 
@@ -169,96 +165,5 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             self.kill(id);
         }
-    }
-
-    /// Makes a new replica join the cluster through the member `contact`. The new replica starts
-    /// once it has been added.
-    pub(super) fn join_at(&mut self, contact: u64) {
-        let members = self.members();
-        if self.data_loss.is_some() || !members.contains(&contact) || members.len() >= 6 {
-            return;
-        }
-        let is_witness = self.is_next_a_witness();
-        let new = self
-            .hosts
-            .keys()
-            .last()
-            .expect("at least one replica should exist")
-            + 1;
-        self.add_replica(new, Vec::new(), is_witness);
-        self.request_join(new, contact);
-    }
-
-    fn request_join(&mut self, id: u64, contact: u64) {
-        let Change::Add(joiner) = self.joining(id) else {
-            unreachable!("`joining` returns `Change::Add`");
-        };
-        let (answer, pending) = Responder::new();
-        let request = ChangeRequest {
-            changes: vec![Change::Add(joiner)],
-            if_version: None,
-            timeout: littleraft_engine::JOIN_TIMEOUT,
-            awaits_voters: false,
-            answer,
-        };
-        self.joins.push(Joining {
-            id,
-            contact,
-            pending,
-        });
-        self.give(contact, EngineInput::ChangeMembers(Box::new(request)));
-    }
-
-    /// Starts the replicas that were accepted, and retries failed join requests as an operator
-    /// would.
-    pub(super) fn poll_joins(&mut self) {
-        let all = std::mem::take(&mut self.joins).into_iter();
-        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|join| join.pending.is_ready());
-        self.joins = open;
-        for Joining {
-            id,
-            contact,
-            pending,
-        } in ended
-        {
-            self.last_change = self.now;
-            match pending.wait() {
-                Ok(_) => self.accept(id),
-                Err(error) if may_be_expected(&error) && self.is_expected(id, contact) => {
-                    self.reach("retried join already accepted");
-                    self.accept(id);
-                }
-                Err(_) => self.retry_join(id),
-            }
-        }
-    }
-
-    fn accept(&mut self, id: u64) {
-        self.reach("replica joined through a member");
-        self.at(MILLI, SimEvent::Start(id));
-    }
-
-    fn is_expected(&self, id: u64, contact: u64) -> bool {
-        let running = self.hosts[&contact].running.as_ref();
-        let members = running.map(|running| &running.membership().members[..]);
-        let Change::Add(joiner) = self.joining(id) else {
-            return false;
-        };
-        members.and_then(|members| check_expected(members, &joiner)) == Some(Ok(()))
-    }
-
-    fn retry_join(&mut self, id: u64) {
-        let members = self.members();
-        let running: Vec<u64> = self
-            .running()
-            .filter(|other| members.contains(other))
-            .collect();
-        if self.data_loss.is_some() || running.is_empty() || !self.injects_faults {
-            // The simulated operator stops retrying and starts the replica. If the replica had been
-            // added but was never started, a real operator would have to remove it manually.
-            return self.at(MILLI, SimEvent::Start(id));
-        }
-        let contact = self.random.pick(&running);
-        self.request_join(id, contact);
     }
 }

@@ -89,10 +89,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// replicas to catch up.
     pub(super) fn commit_again(&mut self, well: &[u64], when: &str) -> Result<(), Violation> {
         self.pass(3 * SECOND)?;
-        if self.shortest_log(well) == 0 {
-            // An initial member without data first waits for unreachable members.
-            self.pass(10 * SECOND)?;
-        }
         let before = self.clients.counts.applied;
         // Growing logs extend the wait, but they may grow forever without a commit.
         let deadline = self.now + 300 * SECOND;

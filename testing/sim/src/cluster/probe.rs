@@ -57,6 +57,21 @@ impl<M: RawStateMachine> Probe<M> {
         &self.machine
     }
 
+    /// Applies a command as the first entry of a log, without recording it.
+    pub(super) fn preload(&mut self, command: &[u8]) -> io::Result<()> {
+        let command = (M::COMMAND_ENCODING.decode)(&Bytes::copy_from_slice(command))?;
+        let context = Context::new(1, SystemTime::UNIX_EPOCH);
+        self.machine.apply(command, &context).map(drop)
+    }
+
+    /// Stores the state as if it had been written without the library.
+    pub(super) fn store_unreplicated(&mut self) -> io::Result<()> {
+        let kept = self.kept.as_mut();
+        kept.map_or(Ok(()), |kept| {
+            kept.write(LogId::default(), &LibraryState::default(), &self.machine)
+        })
+    }
+
     /// Persists the state once per `every` commits, and optionally stages incoming snapshots.
     pub(super) fn kept(mut self, every: u64, stages: bool) -> io::Result<Self> {
         self.stager = stages.then(|| SimStager(self.disk.clone()));
@@ -163,7 +178,18 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
     }
 
     fn sync(probe: &mut Self) -> io::Result<()> {
-        M::Kind::sync(&mut probe.machine)
+        match &mut probe.kept {
+            Some(kept) => kept.sync(&probe.machine),
+            None => M::Kind::sync(&mut probe.machine),
+        }
+    }
+
+    fn is_empty(probe: &Self) -> io::Result<bool> {
+        let kept = probe.kept.as_ref();
+        kept.map_or_else(
+            || M::Kind::is_empty(&probe.machine),
+            |kept| Ok(!kept.exists),
+        )
     }
 
     fn applied_index(probe: &Self) -> Option<u64> {

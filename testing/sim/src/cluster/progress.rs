@@ -25,7 +25,7 @@ impl Progress {
         Self {
             state: raft.state(),
             term: raft.term(),
-            leader: raft.leader(),
+            leader: raft.leader().map(|leader| leader.replica),
             last: raft.last().index,
             durable: raft.durable(),
             committed: raft.committed(),

@@ -4,13 +4,12 @@
 //! cluster.
 
 use std::fmt::Debug;
-use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::raw::RawStateMachine;
 use littleraft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
-use super::disk::Failure;
+use super::disk::{Failure, LOG_DIR};
 use super::world::World;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
@@ -85,6 +84,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         match recovered {
             Ok(cluster) => {
                 self.cluster = cluster;
+                self.bootstrap.committed.insert(cluster);
                 // Recovery has rewritten the membership on disk.
                 self.hosts[&id].durable.forget();
             }
@@ -99,7 +99,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             random: self.random.next(),
         };
         let recovery = Recovery::accept_data_loss();
-        let recovered = recover_cluster_in(around, Path::new("replica"), &recovery);
+        let recovered = recover_cluster_in(around, LOG_DIR.as_ref(), &recovery);
         recovered
             .map(|recovered| recovered.cluster)
             .map_err(|error| error.to_string())

@@ -12,20 +12,20 @@ use littleraft::cluster::{Message, ReplicaId};
 use littleraft::error::{StopReason, StorageError};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Campaign, Event, RaftEvent, State};
-use littleraft::storage::{Identity, SnapshotFiles, SnapshotMeta, Storage, Write};
+use littleraft::storage::{SnapshotFiles, SnapshotMeta, Storage, Write};
 use littleraft_core::message::SnapshotOutcome;
-use littleraft_core::{Entry, Input, Now, Raft};
+use littleraft_core::{Entry, Input, MemberId, Now, Raft};
 use littleraft_engine::storage::save;
 use littleraft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
     FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
     SnapshotRead, Source, StoredChunk, Workers,
 };
-use littleraft_node::{Corruption, Job, Node, NodeInput, Running, WalStorage};
+use littleraft_node::{Corruption, Job, Mode, Node, NodeInput, Running, WalStorage};
 use littleraft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};
-use super::disk::{Failure, SimDisk};
+use super::disk::{Failure, LOG_DIR, SimDisk};
 use super::fault::Fault;
 use super::leader_tasks::RunningTasks;
 use super::progress::Progress;
@@ -45,12 +45,14 @@ pub(super) enum Part {
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
-    pub(super) bootstrap: Identity,
+    pub(super) mode: Mode,
+    /// Whether the application calls `initialize` at every start.
+    pub(super) initializes: bool,
+    /// The replicas through which it joins.
+    pub(super) join_at: Vec<u64>,
     pub(super) is_witness: bool,
-    /// Whether self-healing is enabled. If not, the operator replaces a replica that loses data.
+    /// Whether self-healing is enabled. If not, the operator replaces a corrupt replica.
     pub(super) heals: bool,
-    /// Whether an initial member without data waits for all others before it bootstraps a cluster.
-    pub(super) waits_for_all: bool,
     pub(super) engine: EngineConfig,
     pub(super) applier: ApplierConfig,
     pub(super) segment_bytes: u64,
@@ -72,7 +74,7 @@ impl Setup {
             segment_bytes: self.segment_bytes,
             tail_bytes: self.tail_bytes,
         };
-        let storage = WalStorage::on(Arc::new(disk.clone()), "replica", options);
+        let storage = WalStorage::on(Arc::new(disk.clone()), LOG_DIR, options);
         Box::new(RecordingStorage {
             storage: storage.without_threads(),
             durable: durable.clone(),
@@ -99,15 +101,15 @@ pub(super) struct Replica<M: RawStateMachine> {
     fetched: Option<Read>,
     /// The log reads that finished after this replica lost leadership, by follower. Each result is
     /// held back until the same entries are requested again.
-    late_reads: BTreeMap<ReplicaId, Read>,
+    late_reads: BTreeMap<MemberId, Read>,
     /// Whether all reads are held back in `late_reads`.
     delays_reads: bool,
     to_apply: VecDeque<ApplyWork<M>>,
     saving: Option<(SnapshotMeta, FullSnapshot<M::Snapshot>)>,
     /// The snapshots being sent to followers.
-    readers: Vec<(ReplicaId, Reader)>,
+    readers: Vec<(MemberId, Reader)>,
     /// The sender of the latest snapshot chunk.
-    received_from: Option<ReplicaId>,
+    received_from: Option<MemberId>,
     is_full: bool,
     /// The number of snapshot installations started.
     pub(super) installs: u64,
@@ -140,7 +142,7 @@ impl Reader {
 
 /// Entries that were read for a follower.
 struct Read {
-    to: ReplicaId,
+    to: MemberId,
     first: u64,
     /// The term in which the read started.
     term: u64,
@@ -474,7 +476,7 @@ impl<M: RawStateMachine> Replica<M> {
 
     /// Reads a whole snapshot into memory, so that its chunks can be returned when the engine
     /// requests them.
-    fn open(&mut self, to: ReplicaId, mut source: Source<M::Snapshot>) -> io::Result<SnapshotRead> {
+    fn open(&mut self, to: MemberId, mut source: Source<M::Snapshot>) -> io::Result<SnapshotRead> {
         let mut stream = Vec::new();
         source.write_from(0, &mut stream)?;
         let (offsets, wanted) = channel();
@@ -534,11 +536,7 @@ impl<M: RawStateMachine> Replica<M> {
 }
 
 /// Returns the coverage point for a snapshot transfer that starts or resumes at `length`.
-fn transfer_coverage_point(
-    length: u64,
-    before: Option<ReplicaId>,
-    from: ReplicaId,
-) -> &'static str {
+fn transfer_coverage_point(length: u64, before: Option<MemberId>, from: MemberId) -> &'static str {
     match before {
         _ if length == 0 => "snapshot transfer started",
         None => "snapshot transfer resumed after restart",

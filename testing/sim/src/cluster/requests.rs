@@ -32,6 +32,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.send_request_to(id);
             }
         }
+        if let Some(id) = self.joiners().last().filter(|id| self.serves_clients(*id))
+            && self.random.chance(100)
+        {
+            self.reach("request submitted to a joining replica");
+            self.request_command(id);
+        }
         let pause_max = self
             .disks
             .as_ref()

@@ -75,8 +75,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// the missing entries to the restored member.
     fn drop_messages_from(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
-        let is_its =
-            |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.0 == id);
+        let is_its = |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
         self.due.retain(|_, due| !is_its(due));
     }
 }

@@ -9,8 +9,7 @@ use littleraft::status::State;
 use littleraft_node::{Corruption, Job, NodeInput};
 
 use super::checks::Step;
-use super::disk_faults::may_be_foreign;
-use super::host::time;
+use super::host::{Host, time};
 use super::probe::Probe;
 use super::replica::Part;
 use super::world::{SimEvent, World};
@@ -26,6 +25,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(running) = running {
             running.wake();
             self.schedule(id);
+        } else {
+            self.advance(id, None);
         }
     }
 
@@ -37,6 +38,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(running) = running {
             running.give(input);
             self.schedule(id);
+        } else if self.hosts.get(&id).is_some_and(Host::is_joining) {
+            self.advance(id, Some(input.into()));
         }
     }
 
@@ -125,33 +128,35 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 format!("{id} started a campaign despite recent contact with its leader {leader}");
             return self.violate("no disruptive campaigns", text);
         }
+        let (cluster, progress) = (running.raft().config().cluster, running.progress());
+        let checks = if cluster == self.cluster {
+            Some(&mut self.checks)
+        } else {
+            self.bootstrap.candidates.get_mut(&cluster)
+        };
+        let step = Step {
+            now: self.now,
+            id: ReplicaId(id),
+            raft: running.raft(),
+            sends: &output.messages,
+            write: output.write.as_ref(),
+        };
+        let checked = match (checks.filter(|_| !self.ledger.open().is_closed), part) {
+            (Some(checks), Part::Core) => checks.stepped(&step),
+            (Some(checks), Part::Log) => checks.flushed(step.id, step.sends),
+            _ => Ok(()),
+        };
+        if let Err(violation) = checked {
+            return self.violate(violation.invariant, violation.what);
+        }
+        if progress.state == State::Leader {
+            self.check_first_commit(id);
+        }
         let is_stopping = output.stop == Some(StopReason::Requested);
         if let Some(reason) = output.stop.filter(|_| !is_stopping) {
             return self.ended(id, &reason);
         }
-        let is_foreign = may_be_foreign(self.disks.as_ref(), running.raft());
-        if part == Part::Core && !self.ledger.open().is_closed {
-            let step = Step {
-                now: self.now,
-                id: ReplicaId(id),
-                raft: running.raft(),
-                sends: &output.messages,
-                write: output.write.as_ref(),
-            };
-            if is_foreign {
-                self.checks.skip(&step);
-            } else if let Err(violation) = self.checks.stepped(&step) {
-                return self.violate(violation.invariant, violation.what);
-            }
-        }
-        let progress = running.progress();
-        if part == Part::Log
-            && !self.ledger.open().is_closed
-            && let Err(violation) = self.checks.flushed(ReplicaId(id), &output.messages)
-        {
-            return self.violate(violation.invariant, violation.what);
-        }
-        if progress.state == State::Leader && !is_foreign {
+        if progress.state == State::Leader && cluster == self.cluster {
             self.leads(id, progress.term);
             self.schedule_change_partition(id);
         }
@@ -178,16 +183,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Handles a stop requested by the replica's engine.
     pub(super) fn ended(&mut self, id: u64, reason: &StopReason) {
-        if *reason == StopReason::WrongCluster {
-            return self.begin_repair(id, Corruption::WrongCluster);
-        }
         if self.is_corrupted(id) && Corruption::of(reason).is_some() {
+            self.reach("unreadable old data led to a repair");
             return self.failed(id, reason);
         }
         let is_removed = *reason == StopReason::Removed;
         if is_removed && self.got_forged_removal.remove(&id) {
             self.reach("replica stopped by a forged removal notice");
             return self.kill(id);
+        }
+        let is_replaced = *reason == StopReason::Replaced;
+        if is_removed || is_replaced {
+            self.check_removal(id);
         }
         self.record_stop(id, reason);
         let host = self.host(id);
@@ -196,16 +203,27 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.disks.is_some() {
             self.check_stop(id, reason);
         } else if is_removed {
-            self.hosts
-                .get_mut(&id)
-                .expect("replica should exist")
-                .is_gone = true;
+            self.host(id).is_gone = true;
             self.reach("replica removed");
+        } else if is_replaced {
+            // A delayed claim has displaced it while it was a silent replacement.
+            self.log_event(format!("the operator wipes {id}"));
+            self.wipe_volume(id);
         } else {
             self.violate(
                 "no unexpected stops",
                 format!("replica {id} stopped: {reason}"),
             );
+        }
+    }
+
+    /// Checks that the cluster has removed the data directory of a replica that stops as removed.
+    fn check_removal(&self, id: u64) {
+        let running = self.hosts[&id].running.as_ref();
+        let config = running.expect("replica should be running").raft().config();
+        if config.cluster == self.cluster && !self.checks.has_removed(config.id) {
+            let text = format!("replica {id} stopped as removed, but no such change is committed");
+            self.violate("no unexpected stops", text);
         }
     }
 

@@ -3,13 +3,10 @@
 use std::fmt::Debug;
 
 use littleraft::cluster::ReplicaId;
-use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
-use littleraft_core::{Config, Raft};
 
 use super::any_replica::AnyReplica;
-use super::disk_faults::is_foreign;
 use super::lost_data::DataLoss;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
@@ -28,20 +25,22 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .filter_map(|replica| replica.running.as_ref());
         // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
-        let is_ours = |raft: &&Raft| !is_foreign(self.disks.as_ref(), raft);
-        let ours: Vec<_> = ours.map(AnyReplica::raft).filter(is_ours).collect();
+        let ours: Vec<_> = ours.map(AnyReplica::raft).collect();
         let leaders = ours
             .iter()
             .filter(|replica| replica.state() == State::Leader);
         let newest = leaders.max_by_key(|replica| replica.term())?;
         // The leader ignores a member whose data directory was wiped, regardless of its term.
-        let is_member = |config: &Config| {
-            let member = newest.membership().member(config.id);
-            member.is_some_and(|member| member.matches_directory(config.directory_id))
-        };
-        let mut members = ours.iter().filter(|replica| is_member(replica.config()));
+        let mut members = ours
+            .iter()
+            .filter(|replica| newest.membership().contains(replica.config().id));
         let is_deposed = members.any(|replica| replica.term() > newest.term());
-        (!is_deposed).then_some(newest.config().id.0)
+        (!is_deposed).then_some(newest.config().id.replica.0)
+    }
+
+    /// Returns whether this member is a voter and not a witness.
+    pub(super) fn may_lead(&self, id: u64) -> bool {
+        self.checks.members().is_voter(ReplicaId(id)) && !self.hosts[&id].setup.is_witness
     }
 
     /// Returns whether this replica considers itself the leader.
@@ -92,13 +91,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for (id, host) in &mut self.hosts {
             let is_joining = self.data_loss == Some(DataLoss::Replaced(*id));
             if !members.contains(id) && !is_joining {
-                host.running = None;
+                host.halt();
                 host.is_gone = true;
             }
-            // The replica was removed and then added again, but it processed the removal only
-            // afterward and stopped. Restart the replica, as its error message advises.
-            let was_removed = host.last_error == StopReason::Removed.to_string();
-            if members.contains(id) && host.is_gone && was_removed {
+            // A delayed join request has added the replica again after its removal.
+            if members.contains(id) && host.is_gone && self.data_loss != Some(DataLoss::Lost(*id)) {
                 host.is_gone = false;
                 to_start.push(*id);
             }
@@ -135,9 +132,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn preferred(&self) -> Option<ReplicaId> {
         let leader = self.hosts[&self.leader()?].running.as_ref()?.raft();
         let members = leader.membership();
-        let ours = members.member(leader.config().id)?.priority;
+        let ours = members.member(leader.config().id.replica)?.priority;
         let mut others = members.members.iter();
-        let better = others.find(|member| member.priority > ours && members.may_lead(member.id));
+        let better =
+            others.find(|member| member.priority > ours && members.may_lead(member.member_id()));
         better.map(|member| member.id)
     }
 
@@ -170,7 +168,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let is_down = |id: &u64| self.hosts[id].running.is_none();
         if let Some(id) = self.members().into_iter().find(is_down) {
-            return format!("replica {id} is not running");
+            let error = &self.hosts[&id].last_error;
+            return format!("replica {id} is not running: {error}");
+        }
+        let mut members = self.checks.members().members.iter();
+        if let Some(member) = members.find(|member| member.replacement.is_some()) {
+            return format!("the replacement of replica {} has not ended", member.id);
         }
         let all: Vec<_> = self
             .members_running()

@@ -21,6 +21,10 @@ pub(super) struct Stored {
     /// The number of commits between two writes of the state.
     every: u64,
     since: u64,
+    /// The latest commit, unless it has been written.
+    pending: Option<(LogId, LibraryState)>,
+    /// Whether the file exists.
+    pub(super) exists: bool,
 }
 
 impl Stored {
@@ -35,6 +39,8 @@ impl Stored {
             stored: Default::default(),
             every,
             since: 0,
+            pending: None,
+            exists: false,
         };
         let path = Path::new(MACHINE_DIR).join("state");
         let file = match kept.disk.open(&path) {
@@ -49,7 +55,7 @@ impl Stored {
         let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
         let (position, library, state) = parse(bytes.into()).map_err(damaged)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
-        kept.stored = (position, LibraryState(library));
+        (kept.stored, kept.exists) = ((position, LibraryState(library)), true);
         Ok(kept)
     }
 
@@ -65,9 +71,27 @@ impl Stored {
     ) -> io::Result<()> {
         self.since += 1;
         if self.since < self.every {
+            self.pending = Some((upto, library.clone()));
             return Ok(());
         }
-        self.since = 0;
+        self.write(upto, library, machine)
+    }
+
+    /// Makes the latest commit durable.
+    pub(super) fn sync<M: RawStateMachine>(&mut self, machine: &M) -> io::Result<()> {
+        let pending = self.pending.take();
+        pending.map_or(Ok(()), |(upto, library)| {
+            self.write(upto, &library, machine)
+        })
+    }
+
+    pub(super) fn write<M: RawStateMachine>(
+        &mut self,
+        upto: LogId,
+        library: &LibraryState,
+        machine: &M,
+    ) -> io::Result<()> {
+        (self.since, self.pending) = (0, None);
         let mut state = Vec::new();
         machine.snapshot()?.write_to(&mut state)?;
         let dir = Path::new(MACHINE_DIR);
@@ -77,7 +101,7 @@ impl Stored {
         self.disk
             .rename(&dir.join("state.tmp"), &dir.join("state"))?;
         self.disk.sync_dir(dir)?;
-        self.stored = (upto, library.clone());
+        (self.stored, self.exists) = ((upto, library.clone()), true);
         Ok(())
     }
 }

@@ -10,14 +10,15 @@ use littleraft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::world::World;
 
-/// A pending leadership transfer, with the ID of the replica that received the request.
-pub(super) type Transfer = (u64, Pending<ReplicaId, TransferError>);
+/// A pending leadership transfer, with the replica that received the request if that is the leader.
+pub(super) type Transfer = (Option<u64>, Pending<ReplicaId, TransferError>);
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(super) fn transfer_leadership(&mut self, id: u64) {
         let (answer, pending) = Responder::new();
-        self.transfers.push((id, pending));
+        let leader = Some(id).filter(|id| self.claims_leadership(*id));
+        self.transfers.push((leader, pending));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
         let is_named = !others.is_empty() && self.random.chance(500);
@@ -34,13 +35,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let all = std::mem::take(&mut self.transfers).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
         self.transfers = open;
-        for (id, pending) in ended {
+        for (former, pending) in ended {
             let Ok(leader) = pending.wait() else { continue };
             self.reach("leadership transfer completed");
             let leads = self.leaders.values().any(|known| *known == leader.0);
-            if !leads || leader.0 == id {
+            if !leads || Some(leader.0) == former {
                 let text = format!(
-                    "replica {leader} was reported as the successor of {id}, but did not take over"
+                    "replica {leader} was reported as the successor of {former:?}, but did not take over"
                 );
                 self.violate("valid leader", text);
             }

@@ -7,8 +7,9 @@ use littleraft::cluster::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_node::{Corruption, NodeInput};
 
+use super::disk::SNAPSHOTS_DIR;
 use super::fault::Fault;
-use super::lost_data::{DataLoss, SNAPSHOTS_DIR};
+use super::lost_data::DataLoss;
 use super::world::World;
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
@@ -34,6 +35,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let down = Vec::from_iter(others.take(minority).map(|voter| voter.0));
         let is_needed = !members.has_quorum(|voter| voter.0 != id && !down.contains(&voter.0));
         down.iter().for_each(|id| self.break_down(*id, Fault::Kill));
+        // The leader detects the failures with its pings, which it sends once per second.
+        self.pass(3 * SECOND)?;
 
         self.log_event(format!(
             "{id} cannot read a snapshot while {down:?} are down"

@@ -78,8 +78,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the leader if all members are full voters, and the cluster can lose any one of them.
     pub(super) fn leader_of_full_voters(&mut self) -> Result<Option<u64>, Violation> {
         self.pass((self.last_change + QUIET_NANOS).saturating_sub(self.now))?;
-        let is_spare =
-            |id: &u64| self.can_be_spared(*id) && self.checks.members().may_lead(ReplicaId(*id));
+        let is_spare = |id: &u64| self.can_be_spared(*id) && self.may_lead(*id);
         // The leader has no contact yet with a replica that has just restarted.
         let reaches_all = |id: &u64| {
             let followers = self.hosts[id]

@@ -4,16 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
 
-use littleraft::cluster::{Member, Message, ReplicaId};
+use littleraft::cluster::{Member, Message};
 use littleraft::config::Timing;
 use littleraft::raw::RawStateMachine;
-use littleraft_core::{Input, Leases};
+use littleraft_core::{Input, Leases, MemberId};
 use littleraft_engine::EngineInput;
-use littleraft_engine::identity::cluster_id;
 
+use super::bootstrap::Bootstrap;
 use super::checks::Checks;
 use super::clients::{Clients, max_sessions};
-use super::cloned_replica::ClonedReplica;
 use super::conditions::Change;
 use super::disk::SimDisk;
 use super::disk_faults::{Disks, Layout};
@@ -24,8 +23,7 @@ use super::leader_tasks::TaskFactory;
 use super::ledger::SharedLedger;
 use super::links::Links;
 use super::lost_data::DataLoss;
-use super::network::{Joining, Network};
-use super::node::TOKEN;
+use super::network::Network;
 use super::replica::Part;
 use super::simulation::Options;
 use super::transfers::Transfer;
@@ -60,23 +58,18 @@ pub(super) enum SimEvent {
     /// A replica is notified that its messages to a peer may have been lost.
     Unreachable {
         id: u64,
-        peer: u64,
+        peer: MemberId,
     },
     /// A replica's transport reports that a peer has crashed.
     Crashed {
         id: u64,
-        peer: u64,
+        peer: MemberId,
     },
     Query,
     Fault,
     /// A fault is injected into a replica that is receiving a snapshot.
     Interrupt(u64),
     Start(u64),
-    /// A stopped member makes the next attempt at its repair.
-    AttemptRepair {
-        id: u64,
-        start: u64,
-    },
     Strand(u64),
     CutOff(u64),
     /// Clients keep sending requests to this replica until the given time.
@@ -93,12 +86,12 @@ pub(super) enum SimEvent {
         start: u64,
     },
     Operate,
+    /// The operator checks for replicas that need help in order to join.
+    Supervise,
     /// A leader that was paused during a read confirmation round resumes.
     EndOfPause(u64),
     /// Each leader runs its background tasks.
     RunLeaderTasks,
-    /// The clone of a replica runs its timers.
-    RunClone,
     /// The cluster is partitioned during this leader's membership change.
     TearChange(u64),
     /// The partition that was injected during a membership change ends. The fields hold the leader
@@ -118,7 +111,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
     pub(super) hosts: BTreeMap<u64, Host<M>>,
     pub(super) initial_members: Vec<Member>,
-    /// The ID of the cluster that new replicas join.
+    pub(super) bootstrap: Bootstrap,
+    /// The id of the cluster under test, or zero until there is one.
     pub(super) cluster: u64,
     pub(super) faults: Faults,
     pub(super) environment: Environment,
@@ -130,7 +124,8 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) checks: Checks,
     pub(super) clients: Clients<M>,
     pub(super) changes: Vec<Change>,
-    pub(super) joins: Vec<Joining>,
+    /// The new replicas that are adding themselves, and when the operator restarts each one.
+    pub(super) joins: BTreeMap<u64, u64>,
     pub(super) network: Network,
     pub(super) transfers: Vec<Transfer>,
     /// Creates the leaders' background tasks, if there are any.
@@ -145,7 +140,6 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) data_loss: Option<DataLoss>,
     /// The state of the disk-fault mode, if it is enabled.
     pub(super) disks: Option<Disks>,
-    pub(super) cloned: Option<ClonedReplica<M>>,
     /// The replicas that received a forged removal notice.
     pub(super) got_forged_removal: BTreeSet<u64>,
     pub(super) leaders: BTreeMap<u64, u64>,
@@ -208,8 +202,11 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             faults.0.retain(|fault| *fault == Fault::PowerCut);
             environment = environment.calm();
         }
+        let has_state = options.disks || faults.allows(Fault::InitialState);
+        let bootstrap = Bootstrap::generate(has_state, &mut random);
         let mut world = Self {
-            cluster: cluster_id(TOKEN, &initial_members),
+            bootstrap,
+            cluster: 0,
             now: 0,
             count: 0,
             due: BTreeMap::new(),
@@ -226,7 +223,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             ledger,
             checks: Checks::new(options.disks),
             changes: Vec::new(),
-            joins: Vec::new(),
+            joins: BTreeMap::new(),
             network: Network::default(),
             transfers: Vec::new(),
             finder: None,
@@ -236,7 +233,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             endangered_change: 0,
             data_loss: None,
             disks: layout.map(Disks::new),
-            cloned: None,
             got_forged_removal: BTreeSet::new(),
             leaders: BTreeMap::new(),
             witnesses,
@@ -253,9 +249,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             reached: BTreeMap::new(),
         };
         for id in 1..=replicas {
-            let initial_members = world.initial_members.clone();
-            let is_witness = initial_members[id as usize - 1].witness;
-            world.add_replica(id, initial_members, is_witness);
+            world.add_replica(id, world.initial_members[id as usize - 1].witness);
         }
         world
     }
@@ -298,7 +292,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.settle()?;
         self.replace_while_one_is_away()?;
         self.settle()?;
-        self.refuse_a_copy()?;
+        self.reject_a_leftover_process()?;
         self.settle()?;
         self.overwrite_during_read()?;
         self.settle()?;
@@ -317,7 +311,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.check()?;
         // Each of these scenarios leaves the cluster unfit for another one.
         match self.random.below(7) {
-            0 => self.campaign_with_two_directories(),
+            0 => self.join_beside_a_fault(),
             1 => self.remove_beside_a_fault(),
             2 | 3 => self.run_on_slow_links(),
             _ => self.leave_one_copy(),
@@ -347,10 +341,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
                 format!("more than {DUE_MAX} events are scheduled"),
             );
         }
-        // With disk faults, every member may have stopped permanently.
-        if self.due.is_empty() && self.disks.is_some() {
-            self.at(SECOND, SimEvent::Query);
-        }
         let ((time, _), due) = self
             .due
             .pop_first()
@@ -373,17 +363,16 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             }
             SimEvent::Arrive(to, message) => self.arrive(to, &message),
             SimEvent::Unreachable { id, peer } => {
-                let input = Input::Unreachable(ReplicaId(peer));
+                let input = Input::Unreachable(peer);
                 self.give(id, EngineInput::Raft(input));
             }
             SimEvent::Crashed { id, peer } => {
-                self.give(id, EngineInput::Raft(Input::Crashed(ReplicaId(peer))))
+                self.give(id, EngineInput::Raft(Input::Crashed(peer)))
             }
             SimEvent::Query => self.send_request(),
             SimEvent::Fault => self.next_fault(),
             SimEvent::Interrupt(id) => self.interrupt(id),
             SimEvent::Start(id) => self.start(id),
-            SimEvent::AttemptRepair { id, start } => self.attempt_repair(id, start),
             SimEvent::Strand(id) => self.strand(id),
             SimEvent::CutOff(id) => self.cut_off(id),
             SimEvent::ReadOn { id, until } => self.read_on(id, until),
@@ -391,9 +380,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::Repair(id) => self.repair(id),
             SimEvent::Stop { id, start } => self.stop(id, start),
             SimEvent::Operate => self.operate(),
+            SimEvent::Supervise => self.supervise(),
             SimEvent::EndOfPause(id) => self.end_of_pause(id),
             SimEvent::RunLeaderTasks => self.run_leader_tasks(),
-            SimEvent::RunClone => self.run_clone(),
             SimEvent::TearChange(leader) => self.tear_change(leader),
             SimEvent::EndOfTear { leader, committed } => self.end_of_tear(leader, committed),
         }
@@ -404,7 +393,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         }
         self.check_errors();
         self.poll_changes();
-        self.poll_joins();
         self.poll_repair();
         self.check_commit_pause();
         self.poll_transfers();
@@ -452,7 +440,15 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
 
     fn host_of(&mut self, id: u64, start: u64) -> Option<&mut Host<M>> {
         let host = self.hosts.get_mut(&id)?;
-        (host.start == start && host.running.is_some()).then_some(host)
+        (host.start == start).then_some(host)
+    }
+
+    /// Returns the replicas that are waiting to enter a cluster.
+    pub(super) fn joiners(&self) -> impl Iterator<Item = u64> {
+        let hosts = self.hosts.iter();
+        hosts
+            .filter(|(_, host)| host.is_joining())
+            .map(|(id, _)| *id)
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = u64> {

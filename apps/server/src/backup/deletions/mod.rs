@@ -130,6 +130,10 @@ impl DurableStateMachine for DeletionTracker {
         self.store.last_persisted()
     }
 
+    fn is_empty(&self) -> io::Result<bool> {
+        self.store.is_empty()
+    }
+
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         self.store.stager()
     }

@@ -1,6 +1,6 @@
 //! Lease expiry and persistence.
 
-use littleraft::cluster::ReplicaId;
+use littleraft::cluster::MemberId;
 use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;
@@ -21,7 +21,7 @@ fn send_request(
 ) -> LeaseTime {
     let ids = vec![id];
     let query = LeaderQuery {
-        from: ReplicaId(1),
+        from: MemberId::new(1, 1),
         number: 1,
         term,
         index: 0,

@@ -1,10 +1,8 @@
-//! Tests for individual conditions in message admission, re-admission and leases. Each test puts a
-//! single replica into a state that would take a long scenario to reach.
+//! Tests for individual conditions in the handling of data directories, removals, lost entries and
+//! leases. Each test puts a single replica into a state that would take a long scenario to reach.
 
-mod admission;
-mod duplicates;
+mod directories;
 mod leases;
-mod member_status;
-mod readmission;
+mod lost_entries;
+mod removal;
 mod replica;
-mod rollback;

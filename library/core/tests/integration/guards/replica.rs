@@ -1,45 +1,33 @@
 //! Replica 1 with a manual clock, and the messages and memberships that the tests send to it.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
     VoteKind,
 };
 use littleraft_core::{
-    Codec, Config, Entry, EntryKind, HardState, Input, InstanceId, LogId, Member, Membership,
-    Message, Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
+    Codec, Config, Entry, EntryKind, HardState, Input, LogId, Membership, Message, Now, Proposal,
+    Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
 };
 
-use crate::peer::{identity, message};
+use crate::peer::{config, message, voters};
 
 pub const MS: u64 = 1_000_000;
-pub const INSTANCE: InstanceId = InstanceId {
-    cluster: 9,
-    created: 5,
-    random: 0,
-};
 
-/// Returns a membership of the voters 1, 2 and 3, each bound to the directory `100 + id`.
+/// Returns a membership of the voters 1, 2 and 3, each with the directory `100 + id`.
 pub fn members(version: u64) -> Membership {
     members_of(version, &[1, 2, 3])
 }
 
 pub fn members_of(version: u64, ids: &[u64]) -> Membership {
-    let member = |&id: &u64| Member {
-        directory_id: Some(100 + id),
-        ..Member::voter(id, id.to_string())
-    };
     Membership {
         version,
-        instance: Some(INSTANCE),
-        ..Membership::initial(ids.iter().map(member))
+        ..voters(ids.iter().copied())
     }
 }
 
-/// Returns [`members`], but with `id` bound to the directory `900 + id`.
-pub fn rebound(version: u64, id: u64) -> Membership {
+/// Returns [`members`], but with `id` in the directory `900 + id`.
+pub fn replaced(version: u64, id: u64) -> Membership {
     let mut membership = members(version);
     membership.members[id as usize - 1].directory_id = Some(900 + id);
     membership
@@ -47,11 +35,7 @@ pub fn rebound(version: u64, id: u64) -> Membership {
 
 /// Returns a message of term 1 from the directory `100 + id`.
 pub fn from(id: u64, body: Body) -> Message {
-    Message {
-        instance: Some(INSTANCE),
-        to_directory_id: Some(101),
-        ..message(id, 1, body)
-    }
+    message(id, 1, body)
 }
 
 pub fn pre_vote(id: u64) -> Message {
@@ -109,8 +93,7 @@ impl Replica {
 
     /// Starts the replica in the directory 101, with an empty log.
     pub fn with(membership: Membership, adjust: impl FnOnce(&mut Config, &mut HardState)) -> Self {
-        let mut config = Config::new(&identity(1, &membership.members));
-        config.bootstrap_wait = Duration::ZERO;
+        let mut config = config(1);
         let mut hard_state = HardState::default();
         adjust(&mut config, &mut hard_state);
         let base = SnapshotMeta {
@@ -212,7 +195,7 @@ impl Replica {
                     granted: true,
                     sent: 0,
                 };
-                let mut reply = from(message.to.0, Body::RequestVoteReply(reply));
+                let mut reply = from(message.to.replica.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;
                 pending.extend(self.receive(reply).messages);
             }

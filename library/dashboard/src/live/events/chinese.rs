@@ -41,6 +41,7 @@ fn member(member: &Member) -> String {
     let id = member.id;
     match (member.role, member.next_role) {
         (_, None) => format!("{id}（将离开）"),
+        _ if member.replacement.is_some() => format!("{id}（正在更换数据目录）"),
         (Some(Role::Voter), Some(Role::Voter)) => id.to_string(),
         (_, Some(Role::Voter)) => format!("{id}（将获得投票权）"),
         (_, Some(Role::Learner)) => format!("{id}（学习者）"),
@@ -76,21 +77,12 @@ fn raft(event: &RaftEvent) -> String {
         }
         RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
         RaftEvent::Removed => "被移出了组".to_owned(),
-        RaftEvent::Replaced(version) => format!(
-            "在组的记录中属于另一个数据目录（成员版本 {version}）：现在的目录被清空或替换过；它既不投票也不领导，\
-             直到组更新了它的记录"
-        ),
+        RaftEvent::Replaced => "被另一个数据目录取代".to_owned(),
         RaftEvent::ClusterLostEntries(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
-        RaftEvent::StaleIncarnation => "得知其他副本见过它更晚的一次启动：时钟被调回过，或者另一个副本正在使用它的数据目录的拷贝；\
-             请停止那个副本"
-            .to_owned(),
         RaftEvent::LostEntries(member, at) => format!(
             "发现副本 {member} 丢失了直到 {at} 的、已经确认过的条目：它的数据目录是从旧拷贝恢复的，或者它的磁盘会丢失\
              已经刷盘的数据；领导者会重新发送这些条目；请更换这个成员"
         ),
-        RaftEvent::WitnessMismatch => {
-            "在组的记录中是见证者，而实际上不是，或者正好相反".to_owned()
-        }
         RaftEvent::Ignored(from, reason) => format!("不再理会副本 {from}：{}", ignored(*reason)),
         other => Event::Raft(other.clone()).to_string(),
     }
@@ -123,22 +115,8 @@ fn stepped_down(reason: StepDown) -> String {
 fn ignored(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::RecipientMismatch => {
-            "它的消息是发给另一个副本、组或集群的；请核对各成员的地址"
+            "它的消息是发给另一个集群、副本或数据目录的；更换丢失的磁盘期间这是正常的，否则请核对各成员的地址"
         }
-        IgnoreReason::SenderDirectoryId => {
-            "它的数据目录不是组所记录的那个；空目录会被自动更新，除非关闭了自我修复；否则请把它移出组，挪开它的目录，再重新加入"
-        }
-        IgnoreReason::RecipientDirectoryId => {
-            "它记录的是这个副本的另一个数据目录；空目录会被自动更新，除非关闭了自我修复；否则请把这个副本移出组，\
-             挪开它的目录，再重新加入；如果多数成员的目录都被清空了，对方可能有唯一的数据：请全部停止，并从它的目录恢复组"
-        }
-        IgnoreReason::StaleIncarnation => {
-            "它的消息来自它上一次启动之前，或者另一个副本正在使用它的数据目录的拷贝：请停止那个拷贝"
-        }
-        IgnoreReason::InstanceMismatch => {
-            "它属于另一个设置相同的集群，该集群是在成员丢失数据后新建的；请保留所有数据目录，并决定保留哪个集群"
-        }
-        IgnoreReason::RolledBack => "它用数据目录的过期副本在同一任期担任领导者，必须停止",
         IgnoreReason::DistantTerm => {
             "它的任期超前了一百万次选举，这个副本正在逐步接近；如果这里没有发生过这样的事，就是有人在冒用它的名义发送消息"
         }

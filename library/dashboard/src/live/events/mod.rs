@@ -7,7 +7,7 @@ mod tests;
 use std::time::Duration;
 
 use littleraft::error::StopReason;
-use littleraft::status::{Event, RaftEvent, State, VoteRejection};
+use littleraft::status::{Event, RaftEvent, State};
 
 use crate::frame::{Kind, PageEvent, Text};
 
@@ -50,6 +50,10 @@ fn without_error_text(event: &Event) -> Option<Text> {
             "has stopped, because it was removed",
             "已被移出集群，停止运行",
         ),
+        Event::Stopped(StopReason::Replaced) => (
+            "has stopped, because another data directory has replaced its own",
+            "的数据目录已被另一个数据目录取代，停止运行",
+        ),
         Event::Stopped(_) => (
             "has stopped after a failure; its log has the cause",
             "因故障停止运行，原因见它的运行日志",
@@ -73,16 +77,13 @@ fn kind(event: &Event) -> Option<Kind> {
             leader: None,
             ..
         }) => return None,
-        // Initial members reject vote requests until they have contacted each other, so these
-        // rejections are expected.
-        Event::Raft(RaftEvent::VoteRejected(_, VoteRejection::MayNotVote)) => return None,
         Event::Raft(
             RaftEvent::Leadership { .. }
             | RaftEvent::ElectionStarted(_)
             | RaftEvent::VoteRejected(..)
             | RaftEvent::SteppedDown(_),
         ) => Kind::Election,
-        Event::Members(_) | Event::Raft(RaftEvent::Removed) => Kind::Members,
+        Event::Members(_) | Event::Raft(RaftEvent::Removed | RaftEvent::Replaced) => Kind::Members,
         Event::SendingSnapshot(..)
         | Event::SnapshotTaken(_)
         | Event::SnapshotSent(_)

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use littleraft::cluster::{Member, Membership, ReplicaId, Role};
+use littleraft::cluster::{Member, Membership, Replacement, ReplicaId, Role};
 use littleraft::raw::LogId;
-use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown};
+use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, VoteRejection};
 
 use super::*;
 
@@ -39,14 +39,7 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         StepDown::NoProgress,
         StepDown::NotAVoter,
     ];
-    let ignored = [
-        IgnoreReason::RecipientMismatch,
-        IgnoreReason::SenderDirectoryId,
-        IgnoreReason::RecipientDirectoryId,
-        IgnoreReason::StaleIncarnation,
-        IgnoreReason::DistantTerm,
-        IgnoreReason::InstanceMismatch,
-    ];
+    let ignored = [IgnoreReason::RecipientMismatch, IgnoreReason::DistantTerm];
     let mut all = vec![
         leadership(State::Leader, Some(ReplicaId(1))),
         leadership(State::Follower, Some(OTHER)),
@@ -56,11 +49,9 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         RaftEvent::ElectionStarted(Campaign::Transfer(OTHER)),
         RaftEvent::ElectionStarted(Campaign::Crash(OTHER)),
         RaftEvent::Removed,
-        RaftEvent::Replaced(12),
+        RaftEvent::Replaced,
         RaftEvent::ClusterLostEntries(AT),
-        RaftEvent::StaleIncarnation,
         RaftEvent::LostEntries(OTHER, AT),
-        RaftEvent::WitnessMismatch,
     ];
     all.extend(refusals.map(|why| RaftEvent::VoteRejected(OTHER, why)));
     all.extend(step_downs.map(RaftEvent::SteppedDown));
@@ -69,7 +60,11 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
 }
 
 fn members() -> Membership {
-    let mut members = [1, 2, 3, 4].map(|id| Member::voter(id, "address"));
+    let mut members = [1, 2, 3, 4, 5].map(|id| Member::voter(id, "address"));
+    members[0].replacement = Some(Replacement {
+        directory_id: 9,
+        is_promoted: false,
+    });
     members[1].next_role = None;
     members[2].role = None;
     members[3].next_role = Some(Role::Learner);
@@ -81,7 +76,7 @@ fn all_events() -> Vec<Event> {
     let reasons = [
         StopReason::Requested,
         StopReason::Removed,
-        StopReason::RoleMismatch,
+        StopReason::Replaced,
         StopReason::ClusterLostEntries { at: AT },
         StopReason::Storage(text.clone()),
         StopReason::Machine(text.clone()),
@@ -150,7 +145,6 @@ fn high_frequency_events_are_hidden() {
         Event::Raft(RaftEvent::FollowerMatched(OTHER)),
         Event::Raft(leadership(State::Follower, None)),
         Event::Raft(leadership(State::PreCandidate, None)),
-        Event::Raft(RaftEvent::VoteRejected(OTHER, VoteRejection::MayNotVote)),
     ];
     for event in constant {
         assert_eq!(page_event(|| 0.0, &event), None, "{event}");

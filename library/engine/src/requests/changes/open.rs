@@ -168,7 +168,7 @@ impl PendingChange {
     /// removed from the cluster, in which case a request to remove only this replica has succeeded.
     pub fn stop(self, left: Option<&Raft>, error: &MembersError, ended: &mut Completions) {
         let is_asked = |us| self.request.changes == [Change::Remove(us)];
-        let left = left.filter(|raft| is_asked(raft.config().id));
+        let left = left.filter(|raft| is_asked(raft.config().id.replica));
         let outcome = match (left, self.step, &self.stage) {
             (Some(raft), ..) => Ok(membership_without_self(raft)),
             (None, Step::Change, StepState::Waiting(_)) => Err(error.clone()),
@@ -255,7 +255,7 @@ impl PendingChange {
 /// because the leader never sends the new membership to a replica that it has removed.
 fn membership_without_self(raft: &Raft) -> Membership {
     let mut members = raft.membership().leave_joint();
-    let us = raft.config().id;
+    let us = raft.config().id.replica;
     members.members.retain(|member| member.id != us);
     members
 }

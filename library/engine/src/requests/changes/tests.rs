@@ -18,23 +18,24 @@ struct SingleReplica {
 impl SingleReplica {
     /// Creates a leader whose first entry is not synced yet.
     fn new() -> Self {
-        let initial_members = vec![Member::voter(1, "one")];
+        let member = Member {
+            directory_id: Some(5),
+            ..Member::voter(1, "one")
+        };
         let identity = Identity {
             cluster: 9,
             replica: ReplicaId(1),
             directory_id: 5,
-            incarnation: 1,
-            initial_members: initial_members.clone(),
         };
         let base = SnapshotMeta {
-            membership: Membership::initial(initial_members),
+            membership: Membership::initial([member]),
             ..SnapshotMeta::default()
         };
         let restored = Restored {
             base,
             ..Restored::default()
         };
-        let config = Config::new(&identity);
+        let config = Config::new(&identity, 7);
         let raft = Raft::new(config, restored, Now::default()).expect("config should be valid");
         let mut alone = Self {
             raft,

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use littleraft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use littleraft_core::{Fetch, Input, ReplicaId, SnapshotMeta};
+use littleraft_core::{Fetch, Input, MemberId, SnapshotMeta};
 
 use crate::error::StorageError;
 use crate::event::Observer;
@@ -19,14 +19,14 @@ pub enum FileWork {
     /// Read entries.
     Fetch(Fetch),
     /// Store a snapshot chunk from the given replica.
-    Chunk(ReplicaId, Box<InstallSnapshot>),
+    Chunk(MemberId, Box<InstallSnapshot>),
 }
 
 /// The result of storing a snapshot chunk.
 #[derive(Debug)]
 pub struct StoredChunk {
     /// The sender of the chunk.
-    pub from: ReplicaId,
+    pub from: MemberId,
     /// The snapshot metadata.
     pub base: SnapshotMeta,
     /// The reply. It reports the snapshot as received once the whole file is durable.
@@ -47,7 +47,7 @@ pub struct FileWorker {
 }
 
 struct Receiving {
-    from: ReplicaId,
+    from: MemberId,
     base: SnapshotMeta,
     content: Content,
     arriving: PartialSnapshot,
@@ -91,16 +91,20 @@ impl FileWorker {
                 to, first, last, ..
             } = fetch;
             self.warn(format!(
-                "cannot read entries {first} to {last} for {to}: {error}"
+                "cannot read entries {first} to {last} for {}: {error}",
+                to.replica
             ));
             Vec::new()
         });
         Input::Fetched(fetch.to, entries)
     }
 
-    fn receive(&mut self, from: ReplicaId, chunk: &InstallSnapshot) -> StoredChunk {
+    fn receive(&mut self, from: MemberId, chunk: &InstallSnapshot) -> StoredChunk {
         let outcome = self.store(from, chunk).unwrap_or_else(|error| {
-            self.warn(format!("cannot receive a snapshot from {from}: {error}"));
+            self.warn(format!(
+                "cannot receive a snapshot from {}: {error}",
+                from.replica
+            ));
             if let Some(receiving) = self.receiving.take() {
                 receiving.arriving.sink.discard();
             }
@@ -124,7 +128,7 @@ impl FileWorker {
 
     fn store(
         &mut self,
-        from: ReplicaId,
+        from: MemberId,
         chunk: &InstallSnapshot,
     ) -> Result<SnapshotOutcome, StorageError> {
         let is_of = |receiving: &Receiving| receiving.is_of(from, chunk);
@@ -165,11 +169,11 @@ impl Receiving {
     /// Starts a transfer, resuming from any stored data of the same snapshot.
     fn begin(
         files: &dyn SnapshotFiles,
-        from: ReplicaId,
+        from: MemberId,
         chunk: &InstallSnapshot,
     ) -> Result<Self, StorageError> {
         let content = match chunk.content {
-            Content::Streamed(number) => format!("{:x}-{number:x}", from.0),
+            Content::Streamed(number) => format!("{:x}-{number:x}", from.directory_id),
             Content::Stored { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
         };
         let mut arriving = files.receive(&chunk.base, &content)?;
@@ -187,7 +191,7 @@ impl Receiving {
 
     /// Returns whether the chunk belongs to this snapshot. Comparing positions is not enough,
     /// because two replicas may serialize the same state differently.
-    fn is_of(&self, from: ReplicaId, chunk: &InstallSnapshot) -> bool {
+    fn is_of(&self, from: MemberId, chunk: &InstallSnapshot) -> bool {
         let may_come = match self.content {
             Content::Streamed(_) => self.from == from,
             Content::Stored { .. } => true,

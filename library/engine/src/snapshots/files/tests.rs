@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use littleraft_core::{LogId, Membership};
+use littleraft_core::{LogId, Membership, ReplicaId};
 
 use super::*;
 use crate::memory_storage::MemoryStorage;
@@ -13,8 +13,14 @@ use crate::storage::Storage;
 use crate::tests::Nothing;
 
 const AT: LogId = LogId { term: 1, index: 5 };
-const LEADER: ReplicaId = ReplicaId(2);
-const NEXT_LEADER: ReplicaId = ReplicaId(3);
+const LEADER: MemberId = MemberId {
+    replica: ReplicaId(2),
+    directory_id: 2,
+};
+const NEXT_LEADER: MemberId = MemberId {
+    replica: ReplicaId(3),
+    directory_id: 3,
+};
 
 struct Receiver {
     storage: MemoryStorage,
@@ -30,7 +36,7 @@ impl Receiver {
         }
     }
 
-    fn take(&mut self, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
+    fn take(&mut self, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
         take(&mut self.store, from, chunk)
     }
 
@@ -44,7 +50,7 @@ impl Receiver {
     }
 }
 
-fn take(store: &mut FileWorker, from: ReplicaId, chunk: InstallSnapshot) -> SnapshotOutcome {
+fn take(store: &mut FileWorker, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
     match store.run::<Nothing>(FileWork::Chunk(from, chunk.into())) {
         EngineInput::ChunkStored(stored) => stored.reply.outcome,
         _ => panic!("expected the result of storing a chunk"),

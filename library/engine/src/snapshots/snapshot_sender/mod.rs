@@ -19,7 +19,7 @@ mod window;
 use std::collections::BTreeMap;
 
 use littleraft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use littleraft_core::{Follower, LogId, ReplicaId};
+use littleraft_core::{Follower, LogId, MemberId};
 
 use self::window::Window;
 use crate::machine::applier::SourceRequest;
@@ -36,7 +36,7 @@ const BACKOFF_DOUBLINGS: u32 = 4;
 /// The state of all outgoing snapshot transfers. The caller supplies the time and performs the
 /// reads.
 pub(crate) struct SnapshotSender {
-    recipients: BTreeMap<ReplicaId, Recipient>,
+    recipients: BTreeMap<MemberId, Recipient>,
     last_number: u64,
     bytes_per_second: Option<u64>,
     /// The earliest time at which the rate limit allows the next chunk.
@@ -75,7 +75,7 @@ pub(crate) enum SenderAction {
     /// Find a snapshot, and respond with [`SnapshotRead::Found`].
     Find(SourceRequest),
     /// Send a chunk to the follower.
-    Send(ReplicaId, Box<InstallSnapshot>),
+    Send(MemberId, Box<InstallSnapshot>),
 }
 
 /// The result of finding or reading a snapshot for the sender.
@@ -179,7 +179,7 @@ impl SnapshotSender {
         &mut self,
         now: u64,
         election: u64,
-        to: ReplicaId,
+        to: MemberId,
         reading: SnapshotRead,
     ) -> bool {
         let Some(recipient) = self.recipients.get_mut(&to) else {
@@ -213,7 +213,7 @@ impl SnapshotSender {
         &mut self,
         now: u64,
         election: u64,
-        from: ReplicaId,
+        from: MemberId,
         reply: InstallSnapshotReply,
     ) -> bool {
         let Some(recipient) = self.recipients.get_mut(&from) else {
@@ -249,7 +249,7 @@ impl SnapshotSender {
 
     /// Returns how many bytes of the latest snapshot this follower has stored, and when that number
     /// last changed.
-    pub fn stored(&self, by: ReplicaId) -> StoredBytes {
+    pub fn stored(&self, by: MemberId) -> StoredBytes {
         let recipient = self.recipients.get(&by);
         recipient
             .map(|recipient| recipient.stored)
@@ -269,7 +269,7 @@ impl Recipient {
         &mut self,
         now: u64,
         election: u64,
-        to: ReplicaId,
+        to: MemberId,
         index_min: u64,
         number: u64,
     ) -> Option<SenderAction> {

@@ -3,14 +3,17 @@
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use bytes::Bytes;
-use littleraft_core::SnapshotMeta;
 use littleraft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
+use littleraft_core::{ReplicaId, SnapshotMeta};
 
 use super::*;
 use crate::snapshots::source::{SnapshotLabel, Source};
 use crate::snapshots::stream::FullSnapshot;
 
-const FOLLOWER: ReplicaId = ReplicaId(2);
+const FOLLOWER: MemberId = MemberId {
+    replica: ReplicaId(2),
+    directory_id: 2,
+};
 const SECOND: u64 = 1_000_000_000;
 const ELECTION: u64 = SECOND;
 const STATE: &[u8] = &[7; 24];

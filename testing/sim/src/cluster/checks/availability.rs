@@ -1,6 +1,6 @@
 //! Determines whether a set of replicas is sufficient for the cluster to make progress.
 
-use littleraft_core::{LogId, Membership, ReplicaId};
+use littleraft_core::{LogId, MemberId, Membership, ReplicaId};
 
 use super::quorum::has_quorum;
 use super::{Checks, ReplicaModel};
@@ -11,20 +11,27 @@ impl Checks {
     /// replica that is eligible to become the leader, and that either has all committed entries or
     /// can fetch the missing entries from a witness.
     pub(in crate::cluster) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
-        let is_well = |id: ReplicaId| is_well(id.0) && self.replicas.contains_key(&id);
+        self.are_enough_directories(|id| is_well(id.replica.0))
+    }
+
+    /// Like [`are_enough`](Self::are_enough), for the data directories that last ran.
+    pub(in crate::cluster) fn are_enough_directories(
+        &self,
+        is_well: impl Fn(MemberId) -> bool,
+    ) -> bool {
+        let is_well = |id| is_well(id) && self.model(id).is_some();
         let mut memberships = self.memberships().into_iter();
         memberships.all(|membership| {
             has_quorum(&membership, is_well) && self.has_successor(&membership, is_well)
         })
     }
 
-    fn has_successor(&self, members: &Membership, is_well: impl Fn(ReplicaId) -> bool) -> bool {
+    fn has_successor(&self, members: &Membership, is_well: impl Fn(MemberId) -> bool) -> bool {
         let last = self.committed.newest();
-        let well = || self.replicas.iter().filter(|(id, _)| is_well(**id));
-        let mut could_lead = well().filter(|(id, _)| members.may_lead(**id));
-        could_lead.any(|(_, replica)| {
-            replica.durable.look().holds(last)
-                || well().any(|(_, other)| other.supplies(replica, last))
+        let well = || self.replicas.values().filter(|replica| is_well(replica.id));
+        let mut could_lead = well().filter(|replica| members.may_lead(replica.id));
+        could_lead.any(|replica| {
+            replica.durable.look().holds(last) || well().any(|other| other.supplies(replica, last))
         })
     }
 
@@ -36,9 +43,8 @@ impl Checks {
             let durable = replica.durable.look().membership().clone();
             [durable, replica.logical.membership().clone()]
         });
-        let is_foreign =
-            |it: &Membership| self.has_disk_faults && it.instance != committed.instance;
-        let newer = logs.filter(|it| it.version > committed.version && !is_foreign(it));
+        let newer =
+            logs.filter(|it| it.version > committed.version && it.cluster == committed.cluster);
         let all = newer.chain([committed.clone()]);
         all.flat_map(promoted).collect()
     }

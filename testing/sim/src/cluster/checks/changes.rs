@@ -3,16 +3,16 @@
 //! own term. A log that follows a snapshot starts with the membership at the snapshot's index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 
-use littleraft::cluster::{Member, Membership};
+use littleraft::cluster::Membership;
 use littleraft::raw::LogId;
 use littleraft::storage::{SnapshotMeta, Write};
+use littleraft_core::MemberId;
 
 use super::Step;
 use super::committed::Committed;
 use super::image::LogImage;
-use super::quorum::is_voter;
+use super::quorum::{new_voters, old_voters};
 use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]
@@ -21,19 +21,15 @@ pub(super) struct Changes {
     seen: BTreeMap<LogId, Membership>,
     /// The committed memberships by index, starting with the initial membership.
     committed: BTreeMap<u64, Membership>,
-    /// Whether a quorum-loss recovery has run and the surviving replica has not started yet.
-    is_recovered: bool,
+    /// The result of [`newest`](Self::newest) until the cluster exists.
+    empty: Membership,
 }
 
 impl Changes {
     /// Records the memberships in the log that a replica starts with.
     pub(super) fn restored(&mut self, log: &LogImage) {
-        // A joining replica does not have the initial membership.
-        let knows_initial_members = !log.base.membership.members.is_empty();
-        let is_bootstrapped = knows_initial_members
-            && (self.committed.is_empty() || mem::take(&mut self.is_recovered));
-        // The log of a restored cluster starts after a synthetic entry.
-        if is_bootstrapped && (log.base.position.index == 0 || self.committed.is_empty()) {
+        // The first replica to start is the founder.
+        if self.committed.is_empty() {
             self.committed.insert(0, log.base.membership.clone());
         }
         for (index, membership) in &log.changes {
@@ -43,24 +39,31 @@ impl Changes {
         }
     }
 
-    /// Records a quorum-loss recovery, which makes the surviving replica the only initial member.
-    pub(super) fn recovered(&mut self) {
-        self.is_recovered = true;
+    /// Returns whether any committed membership lists this data directory.
+    pub(super) fn has_admitted(&self, id: MemberId) -> bool {
+        self.committed.values().any(|members| members.contains(id))
     }
 
-    /// Records that this entry is committed, and returns whether it is a joint membership.
-    pub(super) fn committed(&mut self, position: LogId) -> bool {
-        let Some(membership) = self.seen.get(&position) else {
-            return false;
-        };
-        self.committed.insert(position.index, membership.clone());
-        membership.is_joint()
+    /// Returns whether a committed membership has removed this data directory after its admission.
+    pub(super) fn has_removed(&self, id: MemberId) -> bool {
+        let listings = self.committed.values().map(|members| members.contains(id));
+        listings
+            .skip_while(|is_listed| !is_listed)
+            .any(|is_listed| !is_listed)
+    }
+
+    /// Records that this entry is committed. If it is a membership, returns the previous one.
+    pub(super) fn committed(&mut self, position: LogId) -> Option<Membership> {
+        let membership = self.seen.get(&position)?.clone();
+        let before = self.newest().clone();
+        self.committed.insert(position.index, membership);
+        Some(before)
     }
 
     /// Returns the newest committed membership.
     pub(super) fn newest(&self) -> &Membership {
         let newest = self.committed.last_key_value();
-        newest.expect("at least one replica should have started").1
+        newest.map_or(&self.empty, |(_, membership)| membership)
     }
 
     /// Checks one step of a replica. `log` is the replica's log after that step's write.
@@ -87,7 +90,9 @@ impl Changes {
         write: &Write,
         committed: &Committed,
     ) -> Result<(), Violation> {
-        if let Some(base) = &write.base {
+        // A restore creates its state before the members' data directories are known.
+        let bases = write.base.as_ref();
+        if let Some(base) = bases.filter(|base| base.position.index > committed.initial) {
             self.check_base(step, base)?;
         }
         for entry in write.entries.iter() {
@@ -96,14 +101,16 @@ impl Changes {
                 continue;
             };
             check_addresses(position, &membership)?;
-            if let Some((_, before)) = self.committed.range(..position.index).next_back() {
-                check_directories(position, before, &membership)?;
-            }
-            let before = log.change_before(position.index);
-            let is_first = only_adds_instance(log.membership_before(position.index), &membership);
-            if self.seen.insert(position, membership).is_some() || is_first {
+            if self.seen.insert(position, membership.clone()).is_some() {
                 continue;
             }
+            let previous = log.membership_before(position.index);
+            check_voters(position, previous, &membership)?;
+            // The first leader repeats the first membership at the start of its term.
+            if previous.version == 1 && previous.members == membership.members {
+                continue;
+            }
+            let before = log.change_before(position.index);
             ensure(committed.has(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
@@ -129,41 +136,21 @@ impl Changes {
     }
 }
 
-/// Returns whether `now` sets a new instance id without changing any role, so that all quorums stay
-/// the same. A leader may append such a membership at the start of its term.
-fn only_adds_instance(before: &Membership, now: &Membership) -> bool {
-    let roles = |member: &Member| (member.id, member.role, member.next_role);
-    let cluster = |membership: &Membership| membership.instance.map(|instance| instance.cluster);
-    let has_same_roles = (before.members.iter().map(roles)).eq(now.members.iter().map(roles));
-    cluster(before) != cluster(now) && has_same_roles
-}
-
-/// Checks that only a learner is bound to a new data directory.
-fn check_directories(
-    position: LogId,
-    before: &Membership,
-    now: &Membership,
-) -> Result<(), Violation> {
-    let has_another = |old: &&Member| {
-        let new = now.member(old.id).and_then(|member| member.directory_id);
-        old.directory_id.is_some() && new.is_some() && new != old.directory_id
-    };
-    let mut readmitted = before.members.iter().filter(has_another);
-    let voter = readmitted.find(|member| is_voter(before, member.id) || is_voter(now, member.id));
-    // Compare only consecutive versions, because a replica may append several memberships before
-    // the first of them is known to be committed.
-    let is_next = now.version == before.version + 1;
-    ensure(
-        voter.is_none() || !is_next,
-        "only learners are re-admitted",
-        || format!("{position} binds a voter to a new data directory: {voter:?}"),
-    )
+/// Checks that the voters change only by joint consensus, even if only a data directory changes.
+fn check_voters(position: LogId, before: &Membership, now: &Membership) -> Result<(), Violation> {
+    let is_continued = new_voters(before).eq(old_voters(now));
+    let have_joined = new_voters(now).all(|voter| voter.directory_id != 0);
+    ensure(is_continued && have_joined, "joint consensus", || {
+        format!("{position} changes the voters from {before:?} to {now:?}")
+    })
 }
 
 fn check_addresses(position: LogId, membership: &Membership) -> Result<(), Violation> {
+    // A member that is leaving has released its address.
     let members = membership.members.iter();
-    let addresses: BTreeSet<&String> = members.map(|member| &member.address).collect();
-    let are_apart = addresses.len() == membership.members.len();
+    let members = members.filter(|member| member.next_role.is_some());
+    let addresses: BTreeSet<&String> = members.clone().map(|member| &member.address).collect();
+    let are_apart = addresses.len() == members.count();
     ensure(are_apart, "addresses", || {
         format!("{position} has two members with the same address: {membership:?}")
     })

@@ -15,9 +15,17 @@ pub(super) struct Committed {
     entries: Vec<(u64, u64)>,
     /// The last checked commit index for each replica and incarnation.
     seen: BTreeMap<(ReplicaId, u64), u64>,
+    /// The last index of an imported or restored initial state, or zero.
+    pub(super) initial: u64,
 }
 
 impl Committed {
+    /// Records the end of the founder's log, which counts as committed without any majority.
+    pub(super) fn begin_with(&mut self, last: LogId) {
+        self.entries = vec![(last.term, 0); last.index as usize];
+        self.initial = last.index;
+    }
+
     pub(super) fn last(&self) -> u64 {
         self.entries.len() as u64
     }
@@ -48,6 +56,9 @@ impl Committed {
     pub(super) fn leader_is_complete(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let base = raft.base().index;
+        ensure(self.initial == 0 || base > 0, "leader completeness", || {
+            format!("{} is leader without the initial state", step.id)
+        })?;
         for (index, &(term, known_in)) in (1..).zip(&self.entries) {
             let holds = index < base || raft.term_at(index) == Some(term);
             ensure(

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::cluster::{Message, ReplicaId};
+use littleraft::cluster::{Membership, Message, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft::status::State;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
@@ -29,8 +29,10 @@ pub(in crate::cluster) const SITUATIONS: &[&str] = &[
     "entries from an earlier term committed",
     "append rejected",
     "message with a stale term received",
-    "message from an earlier incarnation received",
-    "later incarnation reported",
+    "message from an earlier process received",
+    "message for a lost directory received",
+    "directory replaced by joint consensus",
+    "replacement dropped after the old directory returned",
 ];
 
 /// The last known state of a replica.
@@ -41,8 +43,6 @@ pub(super) struct Seen {
     term: u64,
     state: Option<State>,
     is_joint: bool,
-    /// The highest incarnation number in any message from this replica.
-    incarnation: u64,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ pub(super) struct CoveragePoints {
 }
 
 impl CoveragePoints {
-    fn add(&mut self, holds: bool, what: &'static str) {
+    pub(super) fn add(&mut self, holds: bool, what: &'static str) {
         self.reached.extend(holds.then_some(what));
     }
 
@@ -70,19 +70,34 @@ impl CoveragePoints {
         *seen = Seen {
             started_in: log.hard.term,
             term: log.hard.term,
-            incarnation: seen.incarnation,
             ..Seen::default()
         };
         self.add(was_leader, "leader lost during joint membership");
     }
 
     pub(super) fn arrives(&mut self, message: &Message) {
-        let term = self.seen.get(&message.to).map_or(0, |seen| seen.term);
+        let term = self
+            .seen
+            .get(&message.to.replica)
+            .map_or(0, |seen| seen.term);
         self.add(message.term < term, "message with a stale term received");
-        let sender = self.seen.entry(message.from).or_default();
-        let is_former = message.incarnation < sender.incarnation;
-        sender.incarnation = sender.incarnation.max(message.incarnation);
-        self.add(is_former, "message from an earlier incarnation received");
+    }
+
+    /// Counts the coverage points of a committed membership.
+    pub(super) fn changed(&mut self, before: &Membership, now: &Membership) {
+        self.add(now.is_joint(), "joint membership committed");
+        for member in &before.members {
+            let Some((new, next)) = member.replacement.zip(now.member(member.id)) else {
+                continue;
+            };
+            let is_replaced = new.is_promoted && next.directory_id == Some(new.directory_id);
+            self.add(is_replaced, "directory replaced by joint consensus");
+            let is_dropped = next.replacement.is_none() && next.directory_id == member.directory_id;
+            self.add(
+                is_dropped,
+                "replacement dropped after the old directory returned",
+            );
+        }
     }
 
     pub(super) fn committed(&mut self, step: &Step<'_>, position: LogId) {
@@ -122,7 +137,6 @@ impl CoveragePoints {
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
-                Body::LaterIncarnation(_) => self.add(true, "later incarnation reported"),
                 Body::TimeoutNow => self.add(true, "TimeoutNow sent"),
                 Body::AppendEntriesReply(reply) => {
                     let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use littleraft::cluster::Message;
 use littleraft_core::message::{Body, VoteKind};
-use littleraft_core::{ReplicaId, State};
+use littleraft_core::{MemberId, State};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};
@@ -14,9 +14,9 @@ use crate::report::{Violation, ensure};
 #[derive(Debug, Default)]
 pub(super) struct Election {
     /// The leader of each term, with its incarnation number.
-    leaders: BTreeMap<u64, (ReplicaId, u64)>,
+    leaders: BTreeMap<u64, (MemberId, u64)>,
     /// Votes granted to other replicas, as (term, voter, candidate).
-    votes: BTreeSet<(u64, ReplicaId, ReplicaId)>,
+    votes: BTreeSet<(u64, MemberId, MemberId)>,
 }
 
 impl Election {
@@ -38,7 +38,7 @@ impl Election {
         if step.raft.state() != State::Leader {
             return self.check_followed(step).map(|()| false);
         }
-        let (term, us) = (step.raft.term(), (step.id, known.incarnation));
+        let (term, us) = (step.raft.term(), (known.id, known.incarnation));
         let before = self.leaders.insert(term, us);
         ensure(
             before.is_none_or(|before| before == us),
@@ -60,16 +60,16 @@ impl Election {
         let leads = self.leaders.get(&term).map(|(id, _)| *id);
         ensure(leads == Some(followed), "valid leader", || {
             let id = step.id;
-            format!("{id} follows {followed} in term {term}, whose leader is {leads:?}")
+            format!("{id} follows {followed:?} in term {term}, whose leader is {leads:?}")
         })
     }
 
     fn check_votes(&self, step: &Step<'_>) -> Result<(), Violation> {
-        let (id, term) = (step.id, step.raft.term());
+        let (id, term) = (step.raft.config().id, step.raft.term());
         let votes = |voter| voter == id || self.votes.contains(&(term, voter, id));
         let is_elected = has_quorum(step.raft.membership(), votes);
         ensure(is_elected, "election quorum", || {
-            format!("{id} is leader of term {term} without a majority of votes")
+            format!("{id:?} is leader of term {term} without a majority of votes")
         })
     }
 }

@@ -162,6 +162,8 @@ impl fmt::Display for LogImage {
 pub(in crate::cluster) struct Durable {
     log: Arc<Mutex<LogImage>>,
     kept: Arc<Mutex<ExpectedContent>>,
+    /// The identity that the replica has begun to store in order to enter a cluster.
+    entered: Arc<Mutex<Option<Identity>>>,
 }
 
 impl Durable {
@@ -172,6 +174,11 @@ impl Durable {
 
     fn kept(&self) -> MutexGuard<'_, ExpectedContent> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the identity with which the replica has tried to enter a cluster, if it has.
+    pub(in crate::cluster) fn entered(&self) -> MutexGuard<'_, Option<Identity>> {
+        self.entered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets whether the next startup may drop corrupt entries.
@@ -199,8 +206,8 @@ pub(in crate::cluster) struct RecordingStorage<S> {
 }
 
 impl<S: Storage> Storage for RecordingStorage<S> {
-    fn open(&mut self, bootstrap: &Identity) -> Result<Opened, StorageError> {
-        let opened = self.storage.open(bootstrap)?;
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        let opened = self.storage.open(new)?;
         let mut log = self.durable.look();
         self.durable.kept().compare(&log, &opened.restored);
         *log = LogImage::restored(&opened.restored);
@@ -208,8 +215,9 @@ impl<S: Storage> Storage for RecordingStorage<S> {
         Ok(opened)
     }
 
-    fn identity(&self) -> Result<Option<Identity>, StorageError> {
-        self.storage.identity()
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        *self.durable.entered() = Some(*identity);
+        self.storage.set_identity(identity)
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use littleraft::cluster::{Membership, Message, ReplicaId};
 use littleraft::status::State;
-use littleraft_core::Entry;
 use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
+use littleraft_core::{Entry, MemberId};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};
@@ -22,12 +22,14 @@ const BANDWIDTH_MIN: u64 = 16 << 10;
 /// The leader's view of a member.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
-    id: ReplicaId,
-    incarnation: u64,
+    id: MemberId,
+    process: u64,
     received_at: u64,
     matched: u64,
     /// The time that the largest message to the member would take at the lowest bandwidth.
     transfer: u64,
+    /// The election timeout that the round trips to the member require.
+    estimate: u64,
 }
 
 impl Peer {
@@ -48,53 +50,21 @@ struct Leadership {
 #[derive(Debug, Default)]
 pub(super) struct Leading {
     leaderships: BTreeMap<ReplicaId, Leadership>,
-    /// For each (receiver, sender) pair, the latest incarnation number seen. The receiver ignores
-    /// earlier incarnations.
-    starts: BTreeMap<(ReplicaId, ReplicaId), u64>,
 }
 
 impl Leading {
-    /// Records a restart, which clears the incarnation numbers that the replica has seen from its
-    /// peers.
-    pub(super) fn started(&mut self, id: ReplicaId) {
-        self.starts.retain(|(by, _), _| *by != id);
-    }
-
-    /// Records that a replica has a new data directory. Incarnation numbers from the new directory
-    /// are unrelated to those from the old directory.
-    pub(super) fn readmitted(&mut self, id: ReplicaId) {
-        self.starts.retain(|(_, of), _| *of != id);
-        let peers = self
-            .leaderships
-            .values_mut()
-            .flat_map(|leadership| &mut leadership.peers);
-        peers
-            .filter(|peer| peer.id == id)
-            .for_each(|peer| peer.matched = 0);
-    }
-
-    /// Records a received message. A replica tracks incarnation numbers only for known members.
-    pub(super) fn received(&mut self, now: u64, message: &Message, is_known: bool) {
-        let pair = (message.to, message.from);
-        let latest = self.starts.get(&pair);
-        // Incarnation numbers are compared with wrapping arithmetic, because a forged message may
-        // have caused them to wrap around.
-        if latest.is_some_and(|latest| message.incarnation.wrapping_sub(*latest) >= 1 << 63) {
-            return;
-        }
-        if is_known {
-            self.starts.insert(pair, message.incarnation);
-        }
-        let Some(leadership) = self.leaderships.get_mut(&message.to) else {
+    /// Records a received message.
+    pub(super) fn received(&mut self, now: u64, message: &Message) {
+        let Some(leadership) = self.leaderships.get_mut(&message.to.replica) else {
             return;
         };
         let mut peers = leadership.peers.iter_mut();
         let Some(peer) = peers.find(|peer| peer.id == message.from) else {
             return;
         };
-        if message.incarnation != peer.incarnation {
+        if message.process != peer.process {
             // A restarted follower may have lost entries that were not durable.
-            (peer.incarnation, peer.matched) = (message.incarnation, 0);
+            (peer.process, peer.matched) = (message.process, 0);
         }
         if let Body::InstallSnapshotReply(_) = message.body {
             peer.expect_transfer(InstallSnapshot::DATA_BYTES_MAX);
@@ -102,7 +72,7 @@ impl Leading {
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
         {
-            peer.received_at = now;
+            (peer.received_at, peer.estimate) = (now, reply.stamp.estimate);
             if let AppendOutcome::Matched(index) = reply.outcome {
                 peer.matched = peer.matched.max(index);
             }
@@ -139,18 +109,20 @@ impl Leadership {
     /// Updates the member list. A newly added member is treated as if it had just replied to the
     /// leader.
     fn know(&mut self, now: u64, membership: &Membership) {
-        let ids = membership.members.iter().map(|member| member.id);
-        if ids.clone().eq(self.peers.iter().map(|peer| peer.id)) {
+        if membership.ids().eq(self.peers.iter().map(|peer| peer.id)) {
             return;
         }
         let new = |id| Peer {
             id,
-            incarnation: 0,
+            process: 0,
             received_at: now,
             matched: 0,
             transfer: 0,
+            estimate: 0,
         };
-        let peers = ids.map(|id| self.peer(id).copied().unwrap_or(new(id)));
+        let peers = membership
+            .ids()
+            .map(|id| self.peer(id).copied().unwrap_or(new(id)));
         self.peers = peers.collect();
     }
 
@@ -161,7 +133,7 @@ impl Leadership {
         }
     }
 
-    fn peer(&self, id: ReplicaId) -> Option<&Peer> {
+    fn peer(&self, id: MemberId) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.id == id)
     }
 
@@ -169,7 +141,7 @@ impl Leadership {
         let raft = step.raft;
         let last = raft.last().index;
         let has = |id, index| {
-            if id == step.id {
+            if id == raft.config().id {
                 raft.durable() >= index
             } else {
                 self.peer(id)
@@ -195,9 +167,12 @@ impl Leadership {
         let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
         let increase = step.raft.election_timeout() - step.raft.config().timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
-        let has_answered =
-            |peer: &Peer| peer.received_at + limit + peer.transfer.min(4 * limit) >= now;
-        let is_in_contact = |id| id == step.id || self.peer(id).is_some_and(has_answered);
+        // The leader's own timeout is that of the nearest quorum, so a distant member has longer.
+        let has_answered = |peer: &Peer| {
+            let limit = limit.max(2 * peer.estimate);
+            peer.received_at + limit + peer.transfer.min(4 * limit) >= now
+        };
+        let is_in_contact = |id| id == known.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {
             let (id, millis) = (step.id, limit / MILLI);

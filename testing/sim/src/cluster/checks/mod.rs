@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use littleraft::cluster::Message;
 use littleraft::storage::Write;
-use littleraft_core::{Entry, Membership, Raft, ReplicaId};
+use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId};
 
 use self::changes::Changes;
 use self::committed::Committed;
@@ -32,13 +32,13 @@ use self::matching::Matching;
 use crate::report::Violation;
 
 /// The state that the checks track for each replica.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct ReplicaModel {
     /// The incarnation number.
     incarnation: u64,
-    /// The ID of the data directory that the cluster expects. A replica that starts with a
-    /// different directory ID has lost its data.
-    directory_id: u64,
+    /// The data directory on which the replica last ran.
+    id: MemberId,
+    process: u64,
     is_witness: bool,
     durable: Durable,
     /// The log including writes that are not yet durable.
@@ -47,8 +47,6 @@ struct ReplicaModel {
     awake_since: u64,
     /// Whether its disk may have lost data.
     is_lost: bool,
-    /// Whether a different data directory used this replica ID before.
-    is_successor: bool,
     /// Whether the replica has not taken a step since it started.
     is_new: bool,
 }
@@ -62,10 +60,12 @@ pub(super) struct Step<'a> {
     pub(super) write: Option<&'a Write>,
 }
 
-/// All checks of one run.
+/// All checks of one cluster.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     replicas: BTreeMap<ReplicaId, ReplicaModel>,
+    /// The last logs of the data directories that others have succeeded.
+    former: BTreeMap<MemberId, LogImage>,
     election: Election,
     matching: Matching,
     changes: Changes,
@@ -74,8 +74,6 @@ pub(super) struct Checks {
     /// Whether any number of disks may be lost or exchanged. This disables the checks that model a
     /// single data directory for each replica.
     has_disk_faults: bool,
-    /// Whether a clone of a replica has run.
-    has_clone: bool,
     /// Coverage counters. They do not check anything.
     coverage_points: CoveragePoints,
     steps: u64,
@@ -100,30 +98,38 @@ impl Checks {
         self.matching.newest_time()
     }
 
-    /// Adds a replica, and returns the handle through which its storage records durable writes.
-    pub(super) fn add_replica(&mut self, id: u64, directory_id: u64, is_witness: bool) -> Durable {
-        let known = ReplicaModel {
-            directory_id,
-            is_witness,
-            ..ReplicaModel::default()
-        };
-        let durable = known.durable.clone();
-        self.replicas.insert(ReplicaId(id), known);
-        durable
+    /// Returns the model of a data directory, if it is the last one on which its replica ran.
+    fn model(&self, id: MemberId) -> Option<&ReplicaModel> {
+        self.replicas
+            .get(&id.replica)
+            .filter(|known| known.id == id)
     }
 
     /// Records that a replica has started from the log on its disk.
-    pub(super) fn started(&mut self, id: u64) {
-        self.leading.started(ReplicaId(id));
-        if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
-            known.incarnation += 1;
-            let log = known.durable.look().clone();
-            self.coverage_points
-                .started(ReplicaId(id), &known.logical, &log);
-            known.logical = log;
-            known.is_new = true;
-            self.changes.restored(&known.logical);
+    pub(super) fn started(&mut self, raft: &Raft, incarnation: u64, durable: &Durable) {
+        let (id, log) = (raft.config().id, durable.look().clone());
+        if self.replicas.is_empty() {
+            self.committed.begin_with(log.last());
         }
+        let mut before = self.replicas.remove(&id.replica);
+        let former = before.take_if(|known| known.id != id);
+        self.former
+            .extend(former.map(|known| (known.id, known.logical)));
+        let logical = before.as_ref().map_or(&log, |known| &known.logical);
+        self.coverage_points.started(id.replica, logical, &log);
+        self.changes.restored(&log);
+        let known = ReplicaModel {
+            incarnation,
+            id,
+            process: raft.config().process,
+            is_witness: raft.config().witness,
+            durable: durable.clone(),
+            logical: log,
+            awake_since: 0,
+            is_lost: before.is_some_and(|known| known.is_lost),
+            is_new: true,
+        };
+        self.replicas.insert(id.replica, known);
     }
 
     /// Records that a process has resumed after a pause.
@@ -131,12 +137,6 @@ impl Checks {
         if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
             known.awake_since = now;
         }
-    }
-
-    /// Records that a clone of a replica has started. Leaders then receive messages from both the
-    /// original and the clone, and reset the replica's progress whenever the sender changes.
-    pub(super) fn begin_clone(&mut self) {
-        self.has_clone = true;
     }
 
     /// Records that a replica's disk was wiped or corrupted.
@@ -160,30 +160,20 @@ impl Checks {
             .is_some_and(|replica| replica.is_lost)
     }
 
-    /// Returns whether this replica has ever lost its data, so that it may need to be re-admitted.
-    pub(super) fn has_lost_directory(&self, id: u64) -> bool {
-        let replica = self.replicas.get(&ReplicaId(id));
-        replica.is_none_or(|replica| replica.is_lost || replica.is_successor)
+    /// Returns whether any committed membership lists this data directory.
+    pub(super) fn has_admitted(&self, id: MemberId) -> bool {
+        self.changes.has_admitted(id)
     }
 
-    /// Records that the cluster has re-admitted a replica with a new data directory.
-    pub(super) fn readmitted(&mut self, id: u64, directory_id: u64) {
-        let known = self.replicas.get_mut(&ReplicaId(id));
-        if let Some(known) = known.filter(|replica| replica.directory_id != directory_id) {
-            (known.directory_id, known.is_lost) = (directory_id, false);
-            known.is_successor = true;
-            self.leading.readmitted(ReplicaId(id));
-        }
+    /// Returns whether a committed membership has removed this data directory after its admission.
+    pub(super) fn has_removed(&self, id: MemberId) -> bool {
+        self.changes.has_removed(id)
     }
 
     /// Records that all replicas except this one are lost. If the lost replicas restart later, they
     /// are no longer part of this replica's cluster.
     pub(super) fn recovered(&mut self, id: u64) {
-        // In the disk-fault mode, the other replicas are added again.
-        let keeps_others = self.has_disk_faults;
-        self.replicas
-            .retain(|other, _| other.0 == id || keeps_others);
-        self.changes.recovered();
+        self.replicas.retain(|other, _| other.0 == id);
     }
 
     /// Returns the highest index that any replica has committed.
@@ -193,29 +183,23 @@ impl Checks {
 
     /// Records the delivery of a message.
     pub(super) fn arrives(&mut self, now: u64, message: &Message) {
-        let sender = self.replicas.get(&message.from);
-        if sender.is_some_and(|replica| replica.directory_id == message.from_directory_id) {
-            let recipient = self.replicas.get(&message.to);
-            let members = recipient.map(|replica| replica.logical.membership());
-            let is_known =
-                members.is_some_and(|membership| membership.member(message.from).is_some());
-            self.leading.received(now, message, is_known);
-            self.coverage_points.arrives(message);
+        let is_for_predecessor = self.model(message.to).is_none();
+        if is_for_predecessor {
+            let is_lost = self.former.contains_key(&message.to);
+            return self
+                .coverage_points
+                .add(is_lost, "message for a lost directory received");
         }
-    }
-
-    /// Records the step of a replica of another cluster, without checking it.
-    pub(super) fn skip(&mut self, step: &Step<'_>) {
-        if let Some((known, write)) = self.replicas.get_mut(&step.id).zip(step.write) {
-            known.logical.take(write);
-        }
+        let sender = self.model(message.from);
+        let is_earlier = sender.is_some_and(|known| known.process != message.process);
+        self.coverage_points
+            .add(is_earlier, "message from an earlier process received");
+        self.leading.received(now, message);
+        self.coverage_points.arrives(message);
     }
 
     /// Checks a replica after a step.
     pub(super) fn stepped(&mut self, step: &Step<'_>) -> Result<(), Violation> {
-        if !self.replicas.contains_key(&step.id) {
-            return Ok(());
-        }
         if !self.has_disk_faults {
             self.check_dropped(step)?;
         }
@@ -246,17 +230,16 @@ impl Checks {
         }
         for position in self.committed.advanced(step, known.incarnation)? {
             if !self.has_disk_faults {
-                durability::check(&self.replicas, &members, position)?;
+                self.check_durable(&members, position)?;
             }
-            if self.changes.committed(position) {
-                let what = "joint membership committed";
-                self.coverage_points.reached.push(what);
+            if let Some(before) = self.changes.committed(position) {
+                self.coverage_points.changed(&before, self.changes.newest());
             }
             self.coverage_points.committed(step, position);
         }
         self.changes
             .stepped(step, &known.logical, &self.committed)?;
-        if !self.has_clone && !self.has_disk_faults {
+        if !self.has_disk_faults {
             self.leading.stepped(step, known)?;
         }
         self.coverage_points.stepped(step);
@@ -287,7 +270,7 @@ impl Checks {
         std::mem::take(&mut self.coverage_points.reached)
     }
 
-    /// Returns the newest committed membership.
+    /// Returns the newest committed membership, which is empty until the cluster exists.
     pub(super) fn members(&self) -> &Membership {
         self.changes.newest()
     }

@@ -38,7 +38,7 @@ pub(super) fn check_vote(
 
 fn is_kept(disk: &LogImage, message: &Message) -> bool {
     let vote = disk.hard.vote.filter(|_| disk.hard.term == message.term);
-    let has_voted = |candidate| vote.is_some_and(|vote| vote.candidate == candidate);
+    let has_voted = |candidate| vote == Some(candidate);
     match &message.body {
         Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
         Body::RequestVoteReply(reply) => {

@@ -1,30 +1,39 @@
 //! Quorum calculation, implemented independently of the library.
 
-use littleraft_core::{Member, Membership, ReplicaId, Role};
+use littleraft_core::{Member, MemberId, Membership, Role};
+
+/// Returns the data directories that vote before the change in progress.
+pub(super) fn old_voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
+    let members = membership.members.iter();
+    members
+        .filter(|member| member.role == Some(Role::Voter))
+        .map(|member| MemberId::new(member.id, member.directory_id.unwrap_or(0)))
+}
+
+/// Returns the data directories that vote after the change in progress.
+pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
+    let directory = |member: &Member| {
+        let promoted = member.replacement.filter(|new| new.is_promoted);
+        let directory_id = promoted.map(|new| new.directory_id).or(member.directory_id);
+        MemberId::new(member.id, directory_id.unwrap_or(0))
+    };
+    let members = membership.members.iter();
+    members
+        .filter(|member| member.next_role == Some(Role::Voter))
+        .map(directory)
+}
 
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
 /// majority of both the old and the new configuration.
-pub(in crate::cluster) fn has_quorum(
-    membership: &Membership,
-    holds: impl Fn(ReplicaId) -> bool,
-) -> bool {
-    let has_majority = |role: fn(&Member) -> Option<Role>| {
-        let (mut voters, mut held) = (0, 0);
-        for member in &membership.members {
-            if role(member) == Some(Role::Voter) {
-                voters += 1;
-                held += u64::from(holds(member.id));
-            }
-        }
-        2 * held > voters
-    };
-    has_majority(|member| member.role) && has_majority(|member| member.next_role)
+pub(super) fn has_quorum(membership: &Membership, holds: impl Fn(MemberId) -> bool) -> bool {
+    let lead = |id| if holds(id) { 1 } else { -1 };
+    old_voters(membership).map(lead).sum::<i32>() > 0
+        && new_voters(membership).map(lead).sum::<i32>() > 0
 }
 
-/// Returns whether this replica is a voter. In a joint membership, being a voter in either the old
-/// or the new configuration is sufficient.
-pub(super) fn is_voter(membership: &Membership, id: ReplicaId) -> bool {
-    let mut members = membership.members.iter();
-    let voter = Some(Role::Voter);
-    members.any(|member| member.id == id && (member.role == voter || member.next_role == voter))
+/// Returns whether this data directory is a voter. In a joint membership, being a voter in either
+/// the old or the new configuration is sufficient.
+pub(super) fn is_voter(membership: &Membership, id: MemberId) -> bool {
+    let mut voters = old_voters(membership).chain(new_voters(membership));
+    voters.any(|voter| voter == id)
 }

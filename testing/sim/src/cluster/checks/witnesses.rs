@@ -21,8 +21,15 @@ impl Checks {
         };
         let position = base.position;
         let full = self.replicas.values().filter(|replica| !replica.is_witness);
-        let holds =
-            |replica: &&ReplicaModel| replica.is_lost || replica.durable.look().holds(position);
+        let holds = |replica: &&ReplicaModel| {
+            let former = self
+                .former
+                .keys()
+                .filter(|id| id.replica == replica.id.replica);
+            former
+                .chain([&replica.id])
+                .any(|id| self.has_stored(*id, position))
+        };
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
         let needed = all.map(|replica| enough(replica.durable.look().membership()));

@@ -3,19 +3,19 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
 use littleraft::raw::RawStateMachine;
+use littleraft_core::MemberId;
+use littleraft_node::Mode;
 
-use super::is_foreign;
 use crate::clock::{MILLI, SECOND};
+use crate::cluster::node::AnyNode;
 use crate::cluster::world::World;
 use crate::report::Violation;
 
 /// The time within which all members must be repaired.
 const REPAIR_NANOS: u64 = 120 * SECOND;
-/// The time for which a cluster without a quorum of disks is observed. It exceeds the bootstrap
-/// timeout, so that empty members have the opportunity to start a second cluster.
-const OBSERVED_NANOS: u64 = 15 * SECOND;
+/// The time for which a cluster without a quorum of disks is observed.
+const OBSERVED_NANOS: u64 = 5 * SECOND;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn check_outcome(&mut self) -> Result<(), Violation> {
@@ -50,7 +50,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Runs until all members are repaired. Returns `false` if too few disks have survived.
-    fn await_repairs(&mut self) -> Result<bool, Violation> {
+    pub(super) fn await_repairs(&mut self) -> Result<bool, Violation> {
         let started_at = self.now;
         while self.members().is_empty() || self.unrepaired().is_some() {
             if self.has_quorum_of_disks(None) {
@@ -68,58 +68,69 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(true)
     }
 
-    /// Stops a member whose corruption cannot be repaired automatically.
-    pub(in crate::cluster) fn leave_to_operator(&mut self, id: u64) {
-        self.host(id).running = None;
+    /// Records that only a wipe lets this member return.
+    pub(in crate::cluster) fn request_wipe(&mut self, id: u64) {
         self.volume(id).needs_operator = true;
     }
 
     /// Wipes the hosts that have the data of another cluster or cannot repair themselves.
     fn wipe_stuck_hosts(&mut self) {
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
-            let has_no_peers = self.hosts[&id]
-                .repair
-                .as_ref()
-                .is_some_and(|repair| self.now > repair.started_at + SECOND)
-                && self.lacks_member_file(id);
-            if self.volume(id).is_foreign || self.volume(id).needs_operator || has_no_peers {
+            let (host, members) = (&self.hosts[&id], self.checks.members());
+            // A state from before a recovery names the former cluster.
+            let state = host.node.as_ref().and_then(AnyNode::cluster_of_state);
+            let has_former_state = state.is_some_and(|cluster| cluster != self.cluster);
+            // A replaced directory is not notified if the voters that it lists are gone too.
+            let is_forgotten = host.running.as_ref().is_some_and(|running| {
+                let mut voters = running.membership().voting_ids();
+                !members.contains(running.raft().config().id)
+                    && self.checks.has_removed(running.raft().config().id)
+                    && !voters.any(|voter| members.contains(voter))
+            });
+            if has_former_state && self.volume(id).is_foreign {
+                self.reach("foreign state without a log kept");
+            }
+            let volume = self.volume(id);
+            if volume.is_foreign || volume.needs_operator || has_former_state || is_forgotten {
                 self.log_event(format!("the operator wipes {id}"));
                 self.stop_host(id);
                 self.wipe_host(id);
-                let host = self.hosts.get_mut(&id).expect("replica should exist");
-                host.setup.waits_for_all = true;
+                // A sole initial member would bootstrap again.
+                let setup = &mut self.host(id).setup;
+                (setup.mode, setup.initializes) = (Mode::Idle, false);
                 self.down(id);
             }
         }
     }
 
-    /// Returns a member that is not running as a voter on the directory that it is bound to.
+    /// Returns a member that is not running as a voter on its only data directory.
     pub(super) fn unrepaired(&self) -> Option<u64> {
         let members = self.checks.members();
         let unrepaired = members.members.iter().find(|member| {
-            let running = self.hosts[&member.id.0].running.as_ref();
-            let is_bound = running.map(|replica| replica.raft()).is_some_and(|raft| {
-                !is_foreign(self.disks.as_ref(), raft)
-                    && member.directory_id == Some(raft.config().directory_id)
-            });
-            !is_bound || members.is_joint() || !members.is_voter(member.id)
+            let id = member.id.0;
+            let is_running =
+                self.serves_clients(id) && member.directories().eq(self.hosts[&id].member_id());
+            !is_running || members.is_joint() || !members.is_voter(member.id)
         });
         unrepaired.map(|member| member.id.0)
     }
 
-    /// Returns whether the intact, bound directories suffice for the cluster to make progress, even
+    /// Returns whether the intact directories suffice for the cluster to make progress, even
     /// without that of the member `without`.
     pub(super) fn has_quorum_of_disks(&self, without: Option<u64>) -> bool {
-        let Some(disks) = &self.disks else {
-            return true;
-        };
-        self.checks.are_enough(|id| {
-            let member = self.checks.members().member(ReplicaId(id));
-            let bound = member.and_then(|member| member.directory_id);
-            let is_intact = disks.mounted.get(&id).is_some_and(|volume| {
-                !volume.is_corrupt && !volume.is_foreign && volume.directory_id == bound
-            });
-            is_intact && !self.has_diverged(id) && bound.is_some() && without != Some(id)
-        })
+        self.checks
+            .are_enough_directories(|id| self.is_intact(id) && without != Some(id.replica.0))
+    }
+
+    /// Returns whether this data directory is mounted, and no fault has affected it.
+    pub(super) fn is_intact(&self, id: MemberId) -> bool {
+        let volume = self
+            .disks
+            .as_ref()
+            .and_then(|disks| disks.mounted.get(&id.replica.0));
+        let is_intact = volume.is_some_and(|volume| {
+            !volume.is_corrupt && !volume.is_foreign && volume.directory_id == Some(id.directory_id)
+        });
+        is_intact && !self.has_diverged(id.replica.0)
     }
 }

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use littleraft::raw::RawStateMachine;
 
+use super::volume::{DIRECTORIES, Volume};
 use crate::clock::{MILLI, SECOND};
+use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::corruption::Corruption;
-use crate::cluster::disk::MACHINE_DIR;
+use crate::cluster::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
 use crate::cluster::fault::Faults;
-use crate::cluster::lost_data::{LOG_DIR, SNAPSHOTS_DIR};
 use crate::cluster::simulation::Options;
 use crate::cluster::world::{SimEvent, World};
 
@@ -65,19 +66,22 @@ impl DiskFault {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn generate_disk_fault(&mut self) -> DiskFault {
         // Corruption has the most variants, because it can affect any file.
-        if self.random.chance(300) {
-            DiskFault::Corruption
-        } else {
-            self.random.pick(&DiskFault::ALL)
+        match self.random.below(20) {
+            0..=5 => DiskFault::Corruption,
+            // This one applies only to a durable state.
+            6 | 7 => DiskFault::ForeignState,
+            _ => self.random.pick(&DiskFault::ALL),
         }
     }
 
     /// Injects a fault and restarts the member. Returns `false` if the fault is not applicable.
     pub(super) fn inject_disk_fault(&mut self, fault: DiskFault, id: u64) -> bool {
         let must_spare = self.disks().layout.keeps_quorum && fault.destroys_data();
-        if must_spare && !self.has_quorum_of_disks(Some(id)) {
-            return false;
-        }
+        (!must_spare || self.has_quorum_of_disks(Some(id))) && self.apply_disk_fault(fault, id)
+    }
+
+    /// Like [`inject_disk_fault`](Self::inject_disk_fault), even if the cluster needs the member.
+    pub(super) fn apply_disk_fault(&mut self, fault: DiskFault, id: u64) -> bool {
         let is_injected = match fault {
             DiskFault::Corruption => self.corrupt_file(id),
             DiskFault::LostLog => self.delete(id, &[LOG_DIR]),
@@ -114,13 +118,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return false;
         }
         let host = self.hosts.get_mut(&id).expect("replica should exist");
-        if host.running.as_mut().is_none_or(|it| it.rest().is_err()) {
+        let is_joining = host.is_joining();
+        if !is_joining
+            && host
+                .running
+                .as_mut()
+                .is_none_or(|running| running.rest().is_err())
+        {
             return false;
         }
         // A received snapshot may be the only local copy of acknowledged entries, and its loss
         // cannot be detected.
         let mut paths = host.disk.paths();
         paths.retain(|path| path.extension().is_none_or(|extension| extension != "part"));
+        // The log of a joining replica has no checkpoint.
+        paths.retain(|path| {
+            !is_joining || path.extension().is_none_or(|extension| extension != "log")
+        });
         let path: PathBuf = self.random.pick(&paths);
         let is_state = path.starts_with(MACHINE_DIR);
         let kind = if is_state {
@@ -135,7 +149,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let volume = self.volume(id);
         volume.is_corrupt = true;
         volume.has_intact_state &= !is_state;
-        if self.random.chance(800) {
+        if is_joining || self.random.chance(800) {
             self.stop_host(id);
         }
         true
@@ -151,6 +165,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else {
             (volume.directory_id, volume.held, volume.held_aside) = (None, 0, None);
             self.hosts[&id].durable.forget();
+            self.bootstrap.wiped.insert(id);
         }
         true
     }
@@ -214,7 +229,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             host.setup.stored_every = 1;
         }
         // The ledger must not record this cluster's commands, so its clients stay idle.
-        other.injects_faults = false;
+        (other.injects_faults, other.bootstrap) = (false, Bootstrap::default());
         other.start_all();
         let ran = other.pass(2 * SECOND).and_then(|()| {
             for _ in 0..other.random.between(1, 40) {
@@ -226,6 +241,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.ledger.open().violation = Some(violation);
         }
         other
+    }
+
+    /// Keeps the volumes of the cluster from before a restore, so that they can return.
+    pub(super) fn keep_former_volumes(&mut self) {
+        let members = self.initial_members.clone();
+        let former = self.run_other_cluster(members.len() as u64);
+        let has_same_members = former.initial_members == members;
+        let hosts = former.hosts.iter().filter(|_| has_same_members);
+        let leftovers =
+            Vec::from_iter(hosts.map(|(id, host)| (*id, host.disk.detach(&DIRECTORIES))));
+        drop(former);
+        for (id, files) in leftovers {
+            let volume = Volume {
+                owner: Some(id),
+                is_foreign: true,
+                ..Volume::default()
+            };
+            self.disks().unmounted.push((volume, files));
+        }
     }
 
     /// Mounts the volume that a member had before the quorum-loss recovery or the restore.

@@ -5,23 +5,20 @@
 
 use std::fmt::Debug;
 use std::path::Path;
+use std::sync::Arc;
 
-use littleraft::cluster::ReplicaId;
 use littleraft::error::{StartError, StopReason};
 use littleraft::raw::RawStateMachine;
-use littleraft::status::State;
 use littleraft_engine::{EngineInput, Responder, Submission};
-use littleraft_node::{Directory, MemberFile, RepairError};
-use littleraft_wal::CorruptDirectory;
+use littleraft_node::RepairError;
+use littleraft_wal::{OfflineWal, Options};
 
-use super::is_foreign;
-use crate::cluster::disk::MACHINE_DIR;
-use crate::cluster::lost_data::LOG_DIR;
+use crate::cluster::disk::{LOG_DIR, MACHINE_DIR};
 use crate::cluster::probe::{FOREIGN_TAG, tagged};
 use crate::cluster::world::World;
 
 /// The directory in which a repair keeps the old data.
-const OLD_DATA_DIR: &str = "replica/corrupt";
+const OLD_DATA_DIR: &str = "/replica/corrupt";
 /// The maximum time without a commit while no fault occurs, in election timeouts.
 const PAUSE_MAX: u64 = 10;
 
@@ -75,7 +72,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.violate("commits during repairs", text);
             }
             Some((index, _)) if index == committed => {}
-            _ if disks.original.is_some() && self.ledger.open().last() > watch.appended => {
+            _ if disks.is_built && self.ledger.open().last() > watch.appended => {
                 watch.latest = Some((committed, now));
                 if self.hosts.values().any(|host| host.repair.is_some()) {
                     self.reach("commits continued during a repair");
@@ -87,47 +84,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Records what a replica has stored. Called after each step of its core.
     pub(in crate::cluster) fn observe_volume(&mut self, id: u64) {
-        let (Some(disks), Some(running)) = (&self.disks, &self.hosts[&id].running) else {
+        let (Some(_), Some(running)) = (&self.disks, &self.hosts[&id].running) else {
             return;
         };
         let raft = running.raft();
-        if is_foreign(Some(disks), raft) {
-            return self.observe_foreign(id);
-        }
-        let held = raft.committed().min(raft.durable());
-        let own = self.checks.members().member(ReplicaId(id));
-        let bound = own.and_then(|member| member.directory_id);
-        let volume = self.volume(id);
-        volume.held = volume.held.max(held);
-        let is_bound = volume.directory_id == bound;
-        match volume.on_readmission {
-            Some(_) if !is_bound => volume.was_unbound = true,
-            Some(what) if volume.was_unbound => {
-                (volume.on_readmission, volume.was_unbound) = (None, false);
-                self.reach(what);
-            }
-            _ => {}
-        }
-    }
-
-    /// Marks the volume of a replica of another cluster. The leader of that cluster receives a
-    /// command, so that its state differs from any state of the original cluster.
-    fn observe_foreign(&mut self, id: u64) {
-        let running = self.hosts[&id].running.as_ref();
-        let leads = running.is_some_and(|replica| replica.raft().state() == State::Leader);
-        // An empty replica corrects its cluster by itself.
-        let has_data = running.is_some_and(|replica| replica.raft().last().index > 0);
-        let was_foreign = self.volume(id).is_foreign;
-        self.volume(id).is_foreign |= has_data;
-        if leads && !was_foreign {
-            self.reach("second cluster bootstrapped");
-            self.log_event(format!("{id} bootstraps a second cluster"));
-            self.propose_foreign(id);
+        if raft.config().cluster == self.cluster {
+            let held = raft.committed().min(raft.durable());
+            let volume = self.volume(id);
+            volume.held = volume.held.max(held);
         }
     }
 
     /// Proposes a command that the ledger does not record.
-    pub(super) fn propose_foreign(&mut self, id: u64) {
+    pub(in crate::cluster) fn propose_foreign(&mut self, id: u64) {
         let command = tagged(FOREIGN_TAG, &(self.workload)(&mut self.random));
         let proposal = Submission::command(command, Responder::new().0);
         self.give(id, EngineInput::Propose(proposal));
@@ -135,18 +104,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that a replica has started with all the data that no fault has touched.
     pub(in crate::cluster) fn check_started(&mut self, id: u64) {
-        let (Some(disks), Some(running)) = (&self.disks, &self.hosts[&id].running) else {
+        let (Some(_), Some(running)) = (&self.disks, &self.hosts[&id].running) else {
             return;
         };
-        let raft = running.raft();
-        let (directory_id, last) = (raft.config().directory_id, raft.last().index);
-        let is_other_cluster = raft.config().cluster != self.cluster;
-        if is_foreign(Some(disks), raft) && disks.mounted.get(&id).is_some_and(|it| it.is_foreign) {
-            self.reach(if is_other_cluster {
-                "member left over from before a recovery ignored"
-            } else {
-                "foreign state ignored by the cluster"
+        let (config, last) = (running.raft().config(), running.raft().last().index);
+        let (directory_id, cluster) = (config.id.directory_id, config.cluster);
+        let is_foreign = ![0, cluster].contains(&self.cluster);
+        let is_successor = self
+            .checks
+            .members()
+            .member(config.id.replica)
+            .is_some_and(|member| {
+                member
+                    .replacement
+                    .is_some_and(|new| new.directory_id == directory_id)
             });
+        if is_foreign && self.volume(id).is_foreign {
+            self.reach("member left over from before a recovery ignored");
+        } else if is_successor && last == 0 {
+            self.reach("empty directory admitted");
         }
         self.check_volume(id, Some(directory_id), last);
         self.check_not_diverged(id);
@@ -154,21 +130,32 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let volume = self.volume(id);
         if volume.directory_id != Some(directory_id) {
             (volume.directory_id, volume.held) = (Some(directory_id), 0);
-            volume.on_readmission = Some(match last {
-                0 => "empty directory re-admitted",
-                _ => "member with only a state re-admitted",
-            });
+            // A repair has replaced any foreign state.
+            volume.is_foreign = false;
         }
+        volume.is_foreign |= is_foreign;
+        volume.cluster = Some(cluster);
         (volume.owner, volume.is_corrupt) = (Some(id), false);
         volume.has_intact_state = has_state && !volume.is_foreign;
     }
 
     /// Checks the files on a host's volume, whether or not its replica is running.
     pub(super) fn check_stored_copy(&mut self, id: u64) {
-        let stored = CorruptDirectory::read(&self.hosts[&id].disk.copy(), LOG_DIR.as_ref());
-        let stored = stored.expect("copied disk should be readable");
-        let directory_id = stored.identity.map(|identity| identity.directory_id);
-        self.check_volume(id, directory_id, stored.last.index);
+        let disk = Arc::new(self.hosts[&id].disk.copy());
+        let stored = OfflineWal::read(disk, LOG_DIR.as_ref(), Options::default());
+        let stored = stored.ok().flatten();
+        let directory_id = stored.as_ref().map(|log| log.identity().directory_id);
+        self.check_volume(
+            id,
+            directory_id,
+            stored.map_or(0, |log| log.restored().last),
+        );
+        if self.hosts[&id]
+            .last_error
+            .contains("this host was a member")
+        {
+            self.reach("bootstrap blocked by a member file");
+        }
     }
 
     /// Checks that an intact log still has its committed entries, and that an intact state exists.
@@ -188,18 +175,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Records that a repair is moving data aside, and returns the id of that data directory.
-    pub(in crate::cluster) fn note_move(&mut self, id: u64, has_moved_log: bool) -> Option<u64> {
-        if has_moved_log {
-            self.hosts[&id].durable.forget();
-        }
+    /// Records that a repair is moving data aside, and returns whether the data belongs to the
+    /// cluster under test. That cluster must not replace the intact state of another one.
+    pub(in crate::cluster) fn note_move(&mut self, id: u64, is_admitted: bool) -> bool {
+        let has_cluster = self.cluster != 0;
         let volume = self.volume(id);
-        volume.has_intact_state = false;
-        if volume.is_foreign {
-            return None;
+        let (has_no_log, is_foreign) = (volume.directory_id.is_none(), volume.is_foreign);
+        let had_state = std::mem::take(&mut volume.has_intact_state);
+        let was_corrupt = std::mem::replace(&mut volume.is_corrupt, true);
+        if !is_foreign {
+            volume.held_aside = volume.held_aside.max(Some(volume.held));
         }
-        volume.held_aside = volume.held_aside.max(Some(volume.held));
-        volume.directory_id
+        if has_no_log && had_state {
+            self.reach("state without a log replaced");
+        } else if has_no_log && is_foreign && is_admitted && !was_corrupt {
+            let text = format!("{id} moved the state of another cluster aside to join this one");
+            self.violate("intact copies are kept", text);
+        }
+        has_cluster && !is_foreign
     }
 
     /// Checks that the data that a repair has moved aside is deleted only if it has been replaced.
@@ -233,11 +226,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// is not a refusal.
     pub(in crate::cluster) fn check_refusal(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
-        // Without a log, a member cannot determine which of two clusters is the original.
-        let mut replicas = self.hosts.values().filter_map(|host| host.running.as_ref());
-        let has_second_cluster = replicas.any(|it| is_foreign(self.disks.as_ref(), it.raft()));
-        let has_lost_log = self.log_files(id).is_empty() || self.volume(id).is_corrupt;
-        let is_unverifiable = self.has_only_former_state(id) || has_second_cluster && has_lost_log;
+        let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
         let volume = self.volume(id);
         let what = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
@@ -245,9 +234,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 "volume of another member rejected"
             }
             StartError::ForeignState if volume.is_foreign => "foreign state rejected at startup",
-            StartError::ForeignState if is_unverifiable => {
+            StartError::StateWithoutLog if is_alone => {
                 volume.needs_operator = true;
-                "foreign state rejected at startup"
+                "state without a log or peers rejected"
             }
             StartError::Diverged { .. } if volume.needs_operator => {
                 "diverged member refused to restart"
@@ -263,26 +252,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         true
     }
 
-    /// Returns whether a member has lost its log before it first persisted its state after a
-    /// restore or a recovery. Such a state does not have the cluster's instance id yet.
-    fn has_only_former_state(&self, id: u64) -> bool {
-        let machine = self.machine(id, &self.hosts[&id].disk.copy());
-        let directory = machine.map(|machine| Directory::of(None, &machine));
-        let original = self.disks.as_ref().and_then(|disks| disks.original);
-        self.log_files(id).is_empty()
-            && matches!(directory, Ok(Ok(Directory::StateOnly(own))) if own != original)
-    }
-
     /// Returns whether an error about corruption is justified on this host.
     pub(in crate::cluster) fn has_bad_volume(&self, id: u64) -> bool {
         let volume = self.disks.as_ref().and_then(|disks| disks.mounted.get(&id));
         volume.is_some_and(|volume| volume.is_corrupt || volume.is_foreign)
     }
 
-    /// Checks a stop that the engine has requested. Only a replica of another cluster may stop
-    /// without corruption.
+    /// Checks a stop that the engine has requested. Only a replaced directory, or a replica of
+    /// another cluster, may stop without corruption.
     pub(in crate::cluster) fn check_stop(&mut self, id: u64, reason: &StopReason) {
-        if !self.volume(id).is_foreign {
+        if *reason == StopReason::Replaced {
+            self.reach("replaced directory stopped");
+            self.request_wipe(id);
+        } else if !self.volume(id).is_foreign {
             let text = format!("replica {id} of the original cluster stopped: {reason}");
             self.violate("no unexpected stops", text);
         } else if matches!(reason, StopReason::ClusterConflict { .. }) {
@@ -290,12 +272,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Checks that a repair gives up only on foreign data, or if no member file lists another full
-    /// replica of this cluster.
+    /// Checks that a repair gives up only on foreign data, or if no member file lists another
+    /// member of this cluster.
     pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &RepairError) {
-        let mut others = self.hosts.iter().filter(|(other, _)| **other != id);
-        let has_no_peers =
-            self.lacks_member_file(id) || others.all(|(_, host)| host.setup.is_witness);
+        let has_no_peers = self.lacks_member_file(id);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);
         if has_no_peers && !is_misplaced {
@@ -303,18 +283,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else if !volume.is_foreign && !is_misplaced {
             self.violate("repair", format!("replica {id} gave up: {error}"));
         }
-    }
-
-    /// Returns whether the host has no member file for the cluster under test. After a swap of
-    /// volumes, it may have the file of another member, which a repair must not use.
-    pub(super) fn lacks_member_file(&self, id: u64) -> bool {
-        let repairer = self.repairer(id).expect("self-healing should be enabled");
-        let is_current = |file: MemberFile| {
-            file.identity.cluster == self.cluster && file.identity.replica == ReplicaId(id)
-        };
-        repairer
-            .member_file()
-            .is_ok_and(|file| !file.is_some_and(is_current))
     }
 
     fn has_files(&self, id: u64, dir: &str) -> bool {

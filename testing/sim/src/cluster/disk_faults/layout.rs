@@ -4,8 +4,9 @@ use std::fmt::Debug;
 
 use littleraft::cluster::ReplicaId;
 use littleraft::raw::RawStateMachine;
+use littleraft_node::Mode;
 
-use crate::clock::{HOUR, MILLI, SECOND};
+use crate::clock::{MILLI, SECOND};
 use crate::cluster::world::{SimEvent, World};
 use crate::random::Random;
 use crate::report::Violation;
@@ -17,8 +18,8 @@ const BUILD_NANOS: u64 = 60 * SECOND;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Layout {
     origin: Origin,
-    /// Whether the initial members are restored from a backup, and keep their original flags.
-    is_restored: bool,
+    /// Whether disk faults begin during the bootstrap.
+    is_disturbed: bool,
     size: u64,
     /// Whether destructive faults are limited to those that leave a quorum of disks.
     pub(super) keeps_quorum: bool,
@@ -44,7 +45,7 @@ impl Layout {
     pub(in crate::cluster) fn generate(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
         Self {
             origin: random.pick(&[Origin::Bootstrapped, Origin::Grown, Origin::Recovered]),
-            is_restored: random.chance(400),
+            is_disturbed: random.chance(600),
             size: match replicas {
                 None => random.pick(&[2, 3, 3, 3, 3, 4, 5, 5]),
                 Some((low, high)) => random.between(low, high),
@@ -55,9 +56,9 @@ impl Layout {
         }
     }
 
-    /// Returns whether the first two members can start a duplicate while the others keep a quorum.
-    pub(super) fn is_grown_to_five(self) -> bool {
-        self.origin == Origin::Grown && self.size >= 5
+    /// Returns whether there is one initial member, without which the others keep a quorum.
+    pub(super) fn can_spare_sole_member(self) -> bool {
+        self.origin == Origin::Grown && self.size >= 3
     }
 
     /// Returns the number of initial members.
@@ -70,11 +71,12 @@ impl Layout {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Starts the cluster, and runs until all members are voters with a bound data directory.
-    pub(super) fn build_cluster(&mut self) -> Result<(), Violation> {
+    /// Starts the cluster, and runs until all members are voters. Returns `false` if the cluster
+    /// has already lost its quorum of disks.
+    pub(super) fn build_cluster(&mut self) -> Result<bool, Violation> {
         let Layout {
             origin,
-            is_restored,
+            is_disturbed,
             size,
             has_mount_points,
             ..
@@ -82,18 +84,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for host in self.hosts.values() {
             host.disk.set_mounted(has_mount_points);
         }
-        // Leave room for the clock of a duplicate to be earlier.
-        self.host(1).wall_offset = HOUR * u64::from(self.disks().layout.is_grown_to_five());
-        if is_restored {
-            self.restore_from_backup();
-        }
         self.start_all();
+        if self.bootstrap.is_restored() {
+            self.keep_former_volumes();
+        }
+        if is_disturbed && self.hosts.len() > 1 && !self.disturb_bootstrap()? {
+            return Ok(false);
+        }
         self.await_voters(self.hosts.len())?;
         if origin == Origin::Grown {
             self.reach("cluster grown from one member");
             for id in 2..=size {
                 let is_witness = id == size && id > 2 && self.witnesses.is_some();
-                self.add_replica(id, Vec::new(), is_witness);
+                self.add_replica(id, is_witness);
+                if self.random.chance(500) {
+                    let setup = &mut self.host(id).setup;
+                    (setup.mode, setup.join_at) = (Mode::Join, (1..id).collect());
+                }
                 self.hosts[&id].disk.set_mounted(has_mount_points);
                 self.add_member(id)?;
             }
@@ -105,8 +112,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         // Leave time for the member files to be written.
         self.pass(SECOND)?;
-        self.disks().original = self.checks.members().instance;
-        Ok(())
+        self.disks().is_built = true;
+        Ok(true)
     }
 
     fn recover_and_grow(&mut self) -> Result<(), Violation> {
@@ -133,10 +140,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Adds a member, and then starts it, as an operator would.
+    /// Adds a member, and then starts it, as an operator would. A joining one may add itself.
     fn add_member(&mut self, id: u64) -> Result<(), Violation> {
         let voters = self.checks.members().voters().count();
         let end = self.now + BUILD_NANOS;
+        if self.hosts[&id].setup.mode == Mode::Join && self.random.chance(700) {
+            self.start(id);
+            return self.await_voters(voters + 1);
+        }
         while self.checks.members().member(ReplicaId(id)).is_none() && self.now < end {
             if let Some(leader) = self.leader().filter(|_| self.changes.is_empty()) {
                 self.propose_change(leader, vec![self.joining(id)], None);
@@ -148,7 +159,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.await_voters(voters + 1)
     }
 
-    fn await_voters(&mut self, count: usize) -> Result<(), Violation> {
+    pub(super) fn await_voters(&mut self, count: usize) -> Result<(), Violation> {
         let end = self.now + BUILD_NANOS;
         while self.members().len() != count || self.unrepaired().is_some() {
             self.ensure(self.now < end, "liveness", || {

@@ -6,20 +6,20 @@
 //! replicas of the original cluster are checked against Raft's invariants and receive requests from
 //! the clients.
 
+mod all_corrupt;
+mod bootstrap;
 mod divergence;
 mod duplicate;
 mod ending;
 mod faults;
 mod invariants;
 mod layout;
-mod restore;
 mod volume;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use littleraft::raw::RawStateMachine;
-use littleraft_core::{InstanceId, Raft};
 
 pub(super) use self::faults::DiskFault;
 use self::invariants::CommitWatch;
@@ -35,7 +35,22 @@ use crate::report::Violation;
 pub(super) const REACHED: &[&str] = &[
     "cluster grown from one member",
     "cluster recovered and grown again",
-    "cluster restored from a backup",
+    "process killed during the bootstrap",
+    "founder restarted before a reply arrived",
+    "volume wiped during the bootstrap",
+    "host wiped during the bootstrap",
+    "log lost during the bootstrap",
+    "corruption during the bootstrap",
+    "disk fault before the cluster was created",
+    "disk fault before the first commit",
+    "disk fault before all initial members had entered",
+    "disk fault after the bootstrap",
+    "disk fault on a joining replica",
+    "disk fault on a repairing replica",
+    "disk fault on a replacement",
+    "bootstrap completed despite disk faults",
+    "bootstrap repeated by the operator",
+    "all members corrupt, and nothing erased",
     "cluster with a witness",
     "divergence detected",
     "diverged member refused to restart",
@@ -49,20 +64,19 @@ pub(super) const REACHED: &[&str] = &[
     "power failure during a repair",
     "repair waited more than 30 election timeouts",
     "commits continued during a repair",
-    "empty directory re-admitted",
-    "returned directory re-admitted",
-    "member with only a state re-admitted",
-    "empty member rejoined despite its flags",
+    "empty directory admitted",
+    "state without a log replaced",
+    "replaced directory stopped",
+    "replacement dropped after the old directory returned",
+    "bootstrap blocked by a member file",
     "missing volume detected",
     "volume of another member rejected",
     "foreign state rejected at startup",
-    "foreign state ignored by the cluster",
+    "foreign state without a log kept",
     "member left over from before a recovery ignored",
-    "second cluster bootstrapped",
+    "sole member bootstrapped a second cluster",
+    "wiped members formed a second cluster",
     "duplicate cluster stopped",
-    "duplicate with several members stopped",
-    "duplicate with an earlier clock ignored",
-    "duplicate of a restored cluster stopped",
     "duplicate cluster refused to restart",
     "all members repaired",
     "quorum of disks lost",
@@ -71,8 +85,8 @@ pub(super) const REACHED: &[&str] = &[
 /// The state of the disk-fault mode.
 pub(super) struct Disks {
     layout: Layout,
-    /// The instance id of the original cluster, once it has all its members.
-    original: Option<InstanceId>,
+    /// Whether the cluster has had all its members.
+    is_built: bool,
     /// The volume of each host.
     mounted: BTreeMap<u64, Volume>,
     /// The volumes that no host has mounted, with their files.
@@ -86,7 +100,7 @@ impl Disks {
     pub(super) fn new(layout: Layout) -> Self {
         Self {
             layout,
-            original: None,
+            is_built: false,
             mounted: BTreeMap::new(),
             unmounted: Vec::new(),
             foreign_state: None,
@@ -100,36 +114,49 @@ impl Disks {
     }
 }
 
-/// Returns whether a replica belongs to a different cluster than the one under test.
-pub(super) fn is_foreign(disks: Option<&Disks>, raft: &Raft) -> bool {
-    let Some(original) = disks.and_then(|disks| disks.original) else {
-        return false;
-    };
-    let instance = raft.membership().instance;
-    let instance = instance.filter(|instance| instance.cluster == original.cluster);
-    raft.config().cluster != original.cluster || instance.is_some_and(|own| own != original)
-}
-
-/// Returns whether a replica's log does not show that it belongs to the cluster under test. An empty
-/// replica may be following the leader of another cluster.
-pub(super) fn may_be_foreign(disks: Option<&Disks>, raft: &Raft) -> bool {
-    let original = disks.and_then(|disks| disks.original);
-    original.is_some() && raft.membership().instance != original
-}
-
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Runs the whole simulation: builds the cluster, injects disk faults, and checks the outcome.
     pub(super) fn run_disk_faults(&mut self, fault_nanos: u64) -> Result<(), Violation> {
         self.run_leader_tasks();
-        self.build_cluster()?;
+        if !self.build_cluster()? {
+            return self.check_outcome();
+        }
         let end = self.now + fault_nanos;
-        if self.disks().layout.is_grown_to_five() {
+        if self.disks().layout.can_spare_sole_member() && self.random.chance(400) {
             self.run_duplicate_episode()?;
+        } else if self.random.chance(200) {
+            self.corrupt_all_members()?;
         }
         while self.now < end {
             self.run_episode()?;
         }
+        if !self.disks().layout.keeps_quorum && self.random.chance(300) {
+            self.wipe_most_members()?;
+        }
         self.check_outcome()
+    }
+
+    /// Wipes all members or all but one, which may be down, so that a second cluster may form.
+    fn wipe_most_members(&mut self) -> Result<(), Violation> {
+        let mut ids = self.in_any_order(self.hosts.keys().copied().collect());
+        if let Some(id) = ids.pop_if(|_| self.random.chance(700)) {
+            // Its state may be the last copy of the data.
+            let fault = self
+                .random
+                .pick(&[DiskFault::LostLog, DiskFault::Unmounted]);
+            if self.random.chance(500) {
+                self.apply_disk_fault(fault, id);
+            } else {
+                self.stop_host(id);
+            }
+        }
+        for id in ids {
+            let fault = self
+                .random
+                .pick(&[DiskFault::WipedVolume, DiskFault::WipedHost]);
+            self.apply_disk_fault(fault, id);
+        }
+        self.pass(3 * SECOND)
     }
 
     /// Injects disk faults into some members, and then leaves the cluster alone for a while.
@@ -147,6 +174,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for id in ids {
             let fault = common.unwrap_or_else(|| self.generate_disk_fault());
             injected += usize::from(self.inject_disk_fault(fault, id));
+            if self.random.chance(200) {
+                self.interrupt_rejoin(id)?;
+            }
             let pause = self.random.pick(&[0, 0, 100 * MILLI, 2 * SECOND]);
             self.pass(pause)?;
         }
@@ -163,6 +193,26 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         if self.random.chance(500) {
             self.return_volumes();
+        }
+        Ok(())
+    }
+
+    /// Injects another disk fault at some step of a member's way back into the cluster.
+    fn interrupt_rejoin(&mut self, id: u64) -> Result<(), Violation> {
+        self.start(id);
+        let delay = self.random.below(2 * self.election_nanos());
+        self.pass(delay)?;
+        let (host, members) = (&self.hosts[&id], self.checks.members());
+        let is_replacement = |own| members.contains(own) && !members.votes(own);
+        let what = match host.member_id() {
+            _ if host.repair.is_some() => "disk fault on a repairing replica",
+            _ if host.is_joining() => "disk fault on a joining replica",
+            Some(own) if is_replacement(own) => "disk fault on a replacement",
+            _ => return Ok(()),
+        };
+        let fault = self.generate_disk_fault();
+        if self.inject_disk_fault(fault, id) {
+            self.reach(what);
         }
         Ok(())
     }
@@ -184,12 +234,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(())
     }
 
-    /// Returns whether clients send requests to this replica. In the disk-fault mode, they use only
-    /// replicas that are known to belong to the original cluster.
+    /// Returns whether clients send requests to this replica. They use only the cluster under test,
+    /// and in the disk-fault mode a joining replica may enter another one.
     pub(super) fn serves_clients(&self, id: u64) -> bool {
-        let original = self.disks.as_ref().and_then(|disks| disks.original);
-        let running = self.hosts[&id].running.as_ref();
-        running.is_some_and(|replica| original.is_none() || replica.raft().instance() == original)
+        let host = &self.hosts[&id];
+        match &host.running {
+            Some(running) => {
+                self.disks.is_none() || running.raft().config().cluster == self.cluster
+            }
+            None => self.disks.is_none() && host.is_joining(),
+        }
     }
 
     fn disks(&mut self) -> &mut Disks {

@@ -7,9 +7,8 @@ use std::mem;
 use littleraft::raw::RawStateMachine;
 
 use crate::clock::MILLI;
-use crate::cluster::disk::{MACHINE_DIR, SimDisk};
+use crate::cluster::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
 use crate::cluster::fault::Fault;
-use crate::cluster::lost_data::LOG_DIR;
 use crate::cluster::world::{SimEvent, World};
 
 /// The directories on a volume.
@@ -32,10 +31,8 @@ pub(super) struct Volume {
     pub(super) has_intact_state: bool,
     /// Whether the volume has data of another cluster.
     pub(super) is_foreign: bool,
-    /// The coverage point that is reached if the cluster binds this directory.
-    pub(super) on_readmission: Option<&'static str>,
-    /// Whether the member has run on this directory while the cluster expected another one.
-    pub(super) was_unbound: bool,
+    /// The cluster of that directory.
+    pub(super) cluster: Option<u64>,
     /// Whether the volume is corrupt in a way that the member cannot repair by itself.
     pub(super) needs_operator: bool,
     /// Whether the member has recorded that its state has diverged, and no fault has occurred
@@ -46,6 +43,16 @@ pub(super) struct Volume {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn volume(&mut self, id: u64) -> &mut Volume {
         self.disks().mounted.entry(id).or_default()
+    }
+
+    /// Marks the volumes of the other clusters that a disturbed bootstrap has created.
+    pub(in crate::cluster) fn mark_foreign_volumes(&mut self) {
+        let cluster = self.cluster;
+        for volume in self.disks().mounted.values_mut() {
+            if volume.cluster.is_some_and(|own| own != cluster) {
+                (volume.is_foreign, volume.has_intact_state) = (true, false);
+            }
+        }
     }
 
     /// Kills the process or cuts the power, so that the host's files can be changed.
@@ -64,6 +71,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Replaces the volume of a stopped host with an empty one, and returns the old volume.
     pub(super) fn take_volume(&mut self, id: u64) -> (Volume, SimDisk) {
+        self.bootstrap.wiped.insert(id);
         let host = &self.hosts[&id];
         host.durable.forget();
         let files = host.disk.detach(&DIRECTORIES);
@@ -80,6 +88,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Destroys all files of a stopped host, including its member file.
     pub(super) fn wipe_host(&mut self, id: u64) {
+        self.bootstrap.wiped.insert(id);
         self.replace_disk(id, SimDisk::default());
         *self.volume(id) = Volume::default();
         self.restore_mount_point(id);
@@ -106,12 +115,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let (foreign, own): (Vec<_>, Vec<_>) = unmounted.partition(|(volume, _)| volume.is_foreign);
         self.disks().unmounted = foreign;
         // If a member has several volumes, the one that was unmounted first remains.
-        for (mut volume, files) in own.into_iter().rev() {
+        for (volume, files) in own.into_iter().rev() {
             let Some(id) = volume.owner else { continue };
             self.log_event(format!("a volume of {id} returns"));
-            if !volume.is_corrupt {
-                volume.on_readmission = Some("returned directory re-admitted");
-            }
             self.stop_host(id);
             self.mount(id, (volume, files));
             self.down(id);

@@ -1,0 +1,70 @@
+//! The identity that an existing data directory has recorded for its member.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use littleraft::cluster::{Member, ReplicaId};
+use littleraft_tools::inspect;
+use littleraft_tools::recover::inspect_cluster;
+use littleraft_wal::{OfflineWal, Options, RealDisk};
+
+use super::initial_members::DEFAULT_PEER_URL;
+use super::{ConfigError, ServeArgs, authority, is_same_endpoint, replica_id};
+
+/// A member whose identity does not come from the `--initial-*` flags.
+pub(super) struct Recorded {
+    pub(super) id: ReplicaId,
+    /// Its peer address, unless that is taken from `--initial-advertise-peer-urls`.
+    pub(super) address: Option<String>,
+}
+
+/// Returns the member that the data directory belongs to, or `None` if the flags describe it. An
+/// unreadable log is reported later, when it is opened.
+pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>, ConfigError> {
+    let former = args.healing.former_member(data_dir);
+    let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
+    let flag = &args.member.initial_advertise_peer_urls;
+    let (id, listed) = match inspect::identity(data_dir).ok().flatten() {
+        Some(identity) if identity.cluster != 0 => {
+            let id = identity.replica;
+            // Reading the log takes time, so avoid it if the flag has the original address.
+            let from_log = || (replica_id(flag) != id).then(|| in_log(data_dir, id))?;
+            (id, former.filter(|own| own.id == id).or_else(from_log))
+        }
+        _ => match restored(data_dir).or(former.filter(|own| !is_described(args, own))) {
+            Some(own) => (own.id, Some(own)),
+            None => return Ok(None),
+        },
+    };
+    let listed = listed.filter(|own| !has_moved(own, flag));
+    let address = listed.map(|own| own.address);
+    Ok(Some(Recorded { id, address }))
+}
+
+fn in_log(data_dir: &Path, id: ReplicaId) -> Option<Member> {
+    let survivor = inspect_cluster(data_dir).ok()?;
+    survivor.membership.member(id).cloned()
+}
+
+/// Returns the member that a restore has created, if its cluster has not been bootstrapped yet.
+fn restored(data_dir: &Path) -> Option<Member> {
+    let log = OfflineWal::read(Arc::new(RealDisk), data_dir, Options::default()).ok()??;
+    let base = Some(&log.restored().base).filter(|base| base.position.index > 0)?;
+    base.membership.member(log.identity().replica).cloned()
+}
+
+/// Returns whether the flags suffice for the member `former`, which has lost its data. The operator
+/// may have removed the `--initial-*` flags, whose defaults describe a new single-member cluster.
+fn is_described(args: &ServeArgs, former: &Member) -> bool {
+    let described = args.member.initial_members();
+    described.is_ok_and(|(own, all)| args.join.is_some() || all.len() > 1 || own.id == former.id)
+}
+
+/// Returns whether `url` is newer than the recorded address, as after a `member update` while the
+/// member was down. The default URL and the one from which the ID was derived are not.
+fn has_moved(recorded: &Member, url: &str) -> bool {
+    let is_elsewhere = |address| !is_same_endpoint(address, &recorded.address);
+    url != DEFAULT_PEER_URL
+        && replica_id(url) != recorded.id
+        && authority("--initial-advertise-peer-urls", url).is_ok_and(is_elsewhere)
+}

@@ -1,0 +1,179 @@
+//! How a member enters its cluster. The protocol is in the library's `join` directory.
+//!
+//! | flags and data | library mode |
+//! |---|---|
+//! | an initialized directory | `join` without addresses, which never adds a member |
+//! | `--initial-cluster-state new` | `members` |
+//! | `--initial-cluster-state existing` | `idle`, which waits for `member add` |
+//! | `--join` | `join` |
+//!
+//! The flags yield an ID that is derived from the peer URL. The cluster may list another ID at that
+//! address, for example after a `member update`. The leader's rejection then names that ID, and the
+//! member starts again with it.
+
+use littleraft::cluster::ReplicaId;
+use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::raw::RawStateMachine;
+use littleraft::{Builder, Replica};
+use tokio::sync::watch;
+
+use super::startup::StartupGuard;
+use crate::config::{
+    Config, DEFAULT_TOKEN, InitialMember, is_same_endpoint, next_replica_id, replica_id,
+};
+use crate::node::until;
+
+/// Sets the addresses, the token and the way in which the replica finds its cluster.
+pub(super) fn configure<M: RawStateMachine>(config: &Config, builder: Builder<M>) -> Builder<M> {
+    let all = config.initial_members.iter();
+    let members = all.clone().map(|member| (member.id, &member.peer_address));
+    let others = all.clone().filter(|member| member.id != config.id);
+    let join_at = match &config.join_at {
+        _ if config.is_initialized => Some(Vec::new()),
+        Some(address) => Some(vec![address]),
+        None if config.is_listed => Some(others.map(|member| &member.peer_address).collect()),
+        None => None,
+    };
+    let witnesses = all.filter(|member| member.is_witness);
+    let builder = builder.address(&config.peer_address).bootstrap(|options| {
+        options.witnesses.extend(witnesses.map(|member| member.id));
+        // `join` needs no token, so the default must not contradict the cluster's.
+        if join_at.is_none() || config.token != DEFAULT_TOKEN {
+            options.token.clone_from(&config.token);
+        }
+    });
+    match join_at {
+        Some(addresses) => builder.join(addresses),
+        None if config.joins => builder.members(members).idle(&config.peer_address),
+        None => builder.members(members),
+    }
+}
+
+/// Waits until the replica has started. Stops it and returns `false` if a shutdown signal arrives
+/// first.
+///
+/// # Errors
+///
+/// Returns the replica's error. That is `NotAccepted` if [`corrected`] may resolve it.
+pub(super) async fn wait<M: RawStateMachine>(
+    config: &Config,
+    replica: &Replica<M>,
+    early: &StartupGuard,
+    mut stopping: watch::Receiver<bool>,
+) -> Result<bool, StartError> {
+    let outcome = tokio::select! {
+        biased;
+        started = replica.started() => return started.map(|()| true),
+        _ = stopping.wait_for(|stop| *stop) => Ok(false),
+        error = report_until_rejected(config, replica, early) => Err(error),
+    };
+    replica.stop().await.map_err(StartError::Stopped)?;
+    outcome
+}
+
+/// Reports why the replica is waiting, until a rejection shows that waiting is futile.
+async fn report_until_rejected<M: RawStateMachine>(
+    config: &Config,
+    replica: &Replica<M>,
+    early: &StartupGuard,
+) -> StartError {
+    let (mut last, mut logged) = (None, None);
+    loop {
+        let status = until(replica, |it| it.joining != last || it.stopped.is_some()).await;
+        if status.stopped.is_some() {
+            // `started` has the error.
+            return std::future::pending().await;
+        }
+        last = status.joining;
+        let Some(error) = &last else { continue };
+        if let JoinError::Rejected { by, reason } = error.clone()
+            && (reason == JoinRejection::Witness || corrected(config, &reason).is_some())
+        {
+            return StartError::NotAccepted { by, reason };
+        }
+        let hint = hint(config, error);
+        early.report_wait(hint.clone().unwrap_or_else(|| error.to_string()));
+        if let Some(hint) = hint.filter(|hint| logged.as_ref() != Some(hint)) {
+            tracing::info!("{hint}");
+            logged = Some(hint);
+        }
+    }
+}
+
+/// Describes a wait in terms of the server's flags and commands. The library logs its own reason.
+fn hint(config: &Config, error: &JoinError) -> Option<String> {
+    let Config { name, peer_url, .. } = config;
+    match error {
+        JoinError::MissingMembers(missing) => {
+            let members = config.initial_members.iter();
+            let members = members.filter(|member| missing.contains(&member.id));
+            let entry = |member: &InitialMember| format!("{}={}", member.name, member.peer_url);
+            let entries = Vec::from_iter(members.map(entry));
+            // A restored member may have been started without `--initial-cluster`.
+            (entries.len() == missing.len()).then(|| {
+                let entries = entries.join(",");
+                format!("a new cluster needs all initial members; waiting for {entries}")
+            })
+        }
+        JoinError::Rejected { reason, .. } => match reason {
+            JoinRejection::NotListed | JoinRejection::OtherAddress(_) => Some(format!(
+                "the cluster does not list this member; if it is new, run `little-raft member add \
+                 {name} --peer-urls={peer_url}`; if it has moved, run `little-raft member update`; \
+                 the URL must be spelled as in `member list`"
+            )),
+            JoinRejection::Token => Some(
+                "a running cluster lists this member, but has a different \
+                 --initial-cluster-token; to rejoin that cluster, use its token"
+                    .into(),
+            ),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Returns the configuration with which an empty member starts again after a rejection, if any.
+pub(super) fn corrected(config: &Config, reason: &JoinRejection) -> Option<Config> {
+    if config.is_initialized {
+        return None;
+    }
+    let mut next = config.clone();
+    match reason {
+        JoinRejection::AddressOf(id) => set_id(&mut next, *id),
+        JoinRejection::OtherAddress(listed) if is_same_endpoint(listed, &config.peer_address) => {
+            next.peer_address.clone_from(listed);
+        }
+        // The ID belongs to a member that has moved away from this address. If this member has
+        // moved itself, it needs `member update` instead.
+        JoinRejection::OtherAddress(_) if config.join_at.is_some() && !has_moved(config) => {
+            set_id(&mut next, next_replica_id(config.id));
+        }
+        // As in etcd, `existing` needs no token, but only `join` can omit it. This rejection
+        // shows that the member is listed, so `join` adds it only if it is removed in the meantime.
+        JoinRejection::Token if config.joins && config.join_at.is_none() && !config.is_listed => {
+            next.is_listed = true;
+        }
+        _ => return None,
+    }
+    // The cluster exists, so this member does not propose to bootstrap one.
+    next.joins = true;
+    Some(next)
+}
+
+/// Returns whether `--advertise-peer-url` differs from the URL that the ID is derived from.
+fn has_moved(config: &Config) -> bool {
+    replica_id(&config.peer_url) != replica_id(&config.peer_address)
+}
+
+/// Changes the member's ID. Another entry with that ID takes the previous one, so that its address
+/// is kept.
+fn set_id(config: &mut Config, id: ReplicaId) {
+    for member in &mut config.initial_members {
+        if member.id == config.id {
+            member.id = id;
+        } else if member.id == id {
+            member.id = config.id;
+        }
+    }
+    config.id = id;
+}

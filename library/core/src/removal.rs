@@ -1,0 +1,51 @@
+//! Notifies a replica that it was removed from the cluster (thesis §4.2.3).
+//!
+//! The leader stops replicating to a removed member, possibly before that member has received its
+//! removal. The removed replica then requests votes, and any member that has committed the removal
+//! replies with a notification.
+
+use crate::message::Body;
+use crate::raft::Common;
+use crate::{LogId, MemberId, RaftEvent};
+
+impl Common {
+    /// Notifies a candidate if its removal is committed. A replica that its own membership does not
+    /// list is still catching up, and cannot tell.
+    pub(crate) fn notify_if_removed(&mut self, candidate: MemberId) {
+        let membership = self.log.membership();
+        if self.is_removal_committed(candidate) && membership.contains(self.config.id) {
+            let notice = Body::Removed {
+                committed: self.log.position_at(self.committed),
+                is_replaced: membership.member(candidate.replica).is_some(),
+            };
+            self.send(candidate, notice);
+        }
+    }
+
+    /// Checks whether the log contains this leader's removal.
+    pub(crate) fn check_own_removal(&mut self) {
+        if self.is_removal_committed(self.config.id) {
+            self.handle_removed(self.log.position_at(self.committed), false);
+        }
+    }
+
+    fn is_removal_committed(&self, id: MemberId) -> bool {
+        self.log.membership_index() <= self.committed && !self.log.membership().contains(id)
+    }
+
+    /// Handles the notification of a replica whose last committed entry is `committed`, unless that
+    /// entry may precede this replica's addition.
+    pub(crate) fn handle_removed(&mut self, committed: LogId, is_replaced: bool) {
+        let is_outdated =
+            committed.index < self.log.membership_index() || Some(committed) < self.lost_up_to;
+        if is_outdated || self.is_removed {
+            return;
+        }
+        self.is_removed = true;
+        self.out.events.push(if is_replaced {
+            RaftEvent::Replaced
+        } else {
+            RaftEvent::Removed
+        });
+    }
+}

@@ -1,0 +1,132 @@
+//! An open storage, and the writes with which its replica enters a cluster.
+
+use std::io;
+
+use littleraft_core::{Codec, Identity, LogId, Membership, SnapshotMeta, Write};
+
+use super::reconcile::reset_log;
+use super::validate;
+use crate::error::StartError;
+use crate::machine::sessions::{Sessions, library_state};
+use crate::raw::{Kind, RawStateMachine};
+use crate::snapshots::stream::{self, FullSnapshot};
+use crate::storage::{self, Opened, Storage};
+
+/// A storage that is open, and its contents. An engine can start once it has a cluster.
+pub struct OpenLog {
+    pub(super) storage: Box<dyn Storage>,
+    /// The contents.
+    pub opened: Opened,
+}
+
+impl OpenLog {
+    /// Opens the storage, or creates it with the identity `new`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the storage fails, is inconsistent, or has the data of another replica.
+    pub fn open(mut storage: Box<dyn Storage>, new: &Identity) -> Result<Self, StartError> {
+        let mut opened = storage.open(new)?;
+        validate::complete(&mut opened);
+        validate::check(&opened)?;
+        let (identity, log) = (&mut opened.identity, &opened.restored);
+        if identity.cluster == 0 && log.last == 0 {
+            identity.replica = new.replica;
+        } else if identity.replica != new.replica {
+            let (stored, id) = (identity.replica, new.replica);
+            return Err(StartError::OtherReplica { stored, id });
+        }
+        match log.hard_state.diverged_at {
+            Some(at) => Err(StartError::ClusterLostEntries { at }),
+            None => Ok(Self { storage, opened }),
+        }
+    }
+
+    /// Returns the position of the last entry.
+    pub fn last(&self) -> LogId {
+        let log = &self.opened.restored;
+        LogId::new(log.last, log.term_at(log.last).unwrap_or(0))
+    }
+
+    /// Makes the replica a member of `cluster`, whose membership at a `committed` position lists
+    /// it. The identity is written last, so a crash before that leaves it without a cluster.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the storage fails.
+    pub fn enter(&mut self, cluster: u64, committed: &SnapshotMeta) -> Result<(), StartError> {
+        // Initial members must not elect a leader that lacks the founder's imported state.
+        let lost_up_to = Some(committed.position).filter(|at| *at > self.last());
+        let Opened {
+            identity, restored, ..
+        } = &mut self.opened;
+        restored.hard_state.lost_up_to = lost_up_to;
+        restored.base.membership = committed.membership.clone();
+        identity.cluster = cluster;
+        self.storage.append(&[Write {
+            number: 0,
+            hard_state: restored.hard_state,
+            base: Some(Box::new(restored.base.clone())),
+            entries: [].into(),
+        }])?;
+        Ok(self.storage.set_identity(identity)?)
+    }
+
+    /// Makes the state of `machine` the initial state of the cluster with this first membership.
+    /// The log starts at a synthetic snapshot index, so every other member receives a snapshot.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the storage or the state machine fails.
+    pub fn import<M: RawStateMachine>(
+        &mut self,
+        machine: &mut M,
+        first: &Membership,
+    ) -> Result<(), StartError> {
+        let failed = |error: io::Error| StartError::Machine(error.into());
+        let files = self.storage.snapshots();
+        let persisted = M::Kind::last_persisted(machine).map(|(position, _)| position.index);
+        // A snapshot that has lost its log may be the newest state.
+        let saved = self.opened.snapshots.last().map(|base| base.position);
+        if let Some(position) = saved.filter(|at| Some(at.index) > persisted) {
+            stream::restore(machine, files.open(position)?).map_err(failed)?;
+        }
+        // An index from the state's previous log must not be mistaken for one of the new log.
+        let indices = [
+            persisted,
+            saved.map(|at| at.index),
+            M::Kind::applied_index(machine),
+        ];
+        let previous = indices.into_iter().flatten().max().unwrap_or(0);
+        let position = LogId::new(previous + 1, 1);
+        let base = SnapshotMeta {
+            position,
+            membership: first.clone(),
+            terms: [position].into(),
+        };
+        self.opened.snapshots.clear();
+        if persisted.is_some() {
+            commit(machine, &base).map_err(failed)?;
+        } else {
+            let sessions = Sessions::default().to_bytes();
+            let view = machine.snapshot().map_err(failed)?;
+            storage::save(&*files, &base, &mut FullSnapshot { sessions, view })?;
+            self.opened.snapshots.push(base.clone());
+        }
+        files.remove_up_to(previous)?;
+        self.storage
+            .append(&[reset_log(&mut self.opened.restored, &base)])?;
+        Ok(())
+    }
+}
+
+fn commit<M: RawStateMachine>(machine: &mut M, base: &SnapshotMeta) -> io::Result<()> {
+    let library = library_state(base, &Sessions::default());
+    M::Kind::commit(machine, base.position, &library)?;
+    M::Kind::sync(machine)?;
+    if M::Kind::last_persisted(machine).is_some_and(|(durable, _)| durable != base.position) {
+        let text = "cannot import the state, because `sync` has not made it durable";
+        return Err(io::Error::other(text));
+    }
+    Ok(())
+}

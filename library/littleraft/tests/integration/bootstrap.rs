@@ -1,0 +1,165 @@
+//! How the initial members create a cluster, and when they must not.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use littleraft::Builder;
+use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError};
+use littleraft::request::ProposeOptions;
+
+use crate::common::hosts::{
+    FIRST, Hosts, await_healthy, await_joining, await_rejection, commands, with_short_timeout,
+    with_token,
+};
+use crate::common::{Journal, await_entry, outcome, stop, until};
+
+#[test]
+fn bootstrap_waits_for_all_initial_members() {
+    Hosts::on_each_transport(|hosts| {
+        let majority = [1, 2].map(|id| hosts.start(hosts.initial(id, 3)));
+        let proposed = majority[1].propose(FIRST.into());
+        for replica in &majority {
+            await_joining(replica, &JoinError::MissingMembers(vec![3.into()]));
+            assert_eq!(replica.status().cluster_id, 0);
+            assert!(!replica.started().is_ready());
+        }
+
+        let third = hosts.start(hosts.initial(3, 3));
+        assert_eq!(outcome(proposed), Ok(1));
+        await_healthy(&third);
+        let status = third.status();
+        assert_eq!(status.cluster_id, majority[1].status().cluster_id);
+        assert_eq!((status.joining, status.repair), (None, None));
+    });
+}
+
+#[test]
+fn different_settings_block_the_bootstrap_until_they_are_corrected() {
+    let mistakes: [fn(&Hosts) -> Builder<Journal>; 3] = [
+        |hosts| with_token(hosts.initial(2, 3), "other"),
+        |hosts| hosts.initial(2, 4),
+        |hosts| (hosts.initial(2, 3)).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()]),
+    ];
+    for mistake in mistakes {
+        let hosts = Hosts::new();
+        let [first, _third] = [1, 3].map(|id| hosts.start(hosts.initial(id, 3)));
+        let second = hosts.start(mistake(&hosts));
+        await_rejection(&first, &JoinRejection::OtherSettings);
+        await_rejection(&second, &JoinRejection::OtherSettings);
+        stop([second]);
+        await_entry(&hosts.start(hosts.initial(2, 3)));
+    }
+}
+
+#[test]
+fn equivalent_address_spellings_are_accepted() {
+    let hosts = Hosts::tcp();
+    let respell = |(id, address): (u64, String)| (id, address.replace("127.0.0.1", "LocalHost"));
+    let respelled = |id| {
+        hosts
+            .on(id, id)
+            .members(hosts.members(3).into_iter().map(respell))
+    };
+    let [first, second, third] = [hosts.initial(1, 3), respelled(2), hosts.initial(3, 3)]
+        .map(|builder| hosts.start(builder));
+    assert_eq!(outcome(second.propose("together".into())), Ok(1));
+    await_entry(&third);
+    stop([first]);
+    assert_eq!(commands(&hosts.start(respelled(1))), ["together"]);
+}
+
+#[test]
+fn check_of_any_member_delays_the_bootstrap() {
+    let (hosts, is_ready) = (Hosts::new(), Arc::new(AtomicBool::new(false)));
+    let (flag, reason) = (is_ready.clone(), "a backup exists");
+    let check = move || {
+        flag.load(Ordering::SeqCst)
+            .then_some(())
+            .ok_or(reason.into())
+    };
+    let first = hosts.start(hosts.initial(1, 2));
+    let second = hosts.start(hosts.initial(2, 2).before_bootstrap(check));
+    await_rejection(&first, &JoinRejection::NotReady);
+    await_joining(&second, &JoinError::Check(reason.into()));
+    is_ready.store(true, Ordering::SeqCst);
+    await_entry(&second);
+}
+
+#[test]
+fn member_resumes_whatever_its_settings_are() {
+    let hosts = Hosts::new();
+    stop(hosts.three());
+    let others = [hosts.initial(1, 1), hosts.idle(2), hosts.joining(3, 5)];
+    let replicas = others.map(|builder| hosts.start(with_token(builder, "other")));
+    replicas.iter().for_each(await_healthy);
+    hosts.await_report(1, "token differs");
+}
+
+/// The operator has extended the list of initial members, instead of using `join`.
+#[test]
+fn rejected_replica_reports_peer_and_reason() {
+    let hosts = Hosts::new();
+    let [first, _second, _third] = hosts.three();
+    let fourth = hosts.start(with_short_timeout(hosts.initial(4, 4)));
+    await_rejection(&fourth, &JoinRejection::NotListed);
+    // The reason is briefly another one during an election.
+    until("the reason in the errors", || {
+        let proposed = outcome(fourth.propose("x".into())).unwrap_err();
+        match (proposed, outcome(fourth.read(|_| ())).unwrap_err()) {
+            (ProposeError::Rejected(rejected), ReadError::Rejected(_)) => rejected
+                .reason
+                .contains("start it with `join`")
+                .then_some(()),
+            _ => None,
+        }
+    });
+    assert_eq!(first.status().members.len(), 3);
+}
+
+#[test]
+fn wiped_majority_does_not_bootstrap_again() {
+    let hosts = Hosts::new();
+    stop(hosts.three());
+    let wiped = [1, 2].map(|id| {
+        hosts.wipe(id);
+        hosts.start(hosts.initial(id, 3))
+    });
+    await_joining(&wiped[0], &JoinError::MissingMembers(vec![3.into()]));
+
+    let _third = hosts.start(hosts.initial(3, 3));
+    for replica in &wiped {
+        let (by, reason) = (3.into(), JoinRejection::NoLeader);
+        await_joining(replica, &JoinError::Rejected { by, reason });
+        assert_eq!(replica.status().cluster_id, 0);
+    }
+    hosts.assert_data_is_kept(3);
+}
+
+/// The member files remain, but every member that they list is empty.
+#[test]
+fn cluster_is_bootstrapped_again_once_all_members_are_empty() {
+    let hosts = Hosts::new();
+    let old = hosts.three();
+    let old_cluster = old[0].status().cluster_id;
+    stop(old);
+    (1..=3).for_each(|host| hosts.delete_data(host));
+    let [first, ..] = hosts.three();
+    assert_ne!(first.status().cluster_id, old_cluster);
+}
+
+#[test]
+fn rebuilt_cluster_rejects_old_sessions() {
+    let hosts = Hosts::new();
+    let replica = hosts.start(hosts.initial(1, 1));
+    let mut session = outcome(replica.register_session()).unwrap();
+    assert_eq!(outcome(replica.propose("a".into())), Ok(1));
+    stop([replica]);
+    hosts.wipe(1);
+
+    let rebuilt = hosts.start(hosts.initial(1, 1));
+    outcome(rebuilt.register_session()).unwrap();
+    let options = ProposeOptions::new().request_id(session.next_request_id());
+    let result = outcome(rebuilt.propose_with("b".into(), options));
+    assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
+    assert!(commands(&rebuilt).is_empty());
+}

@@ -1,0 +1,109 @@
+//! Tests for the transport of the `kv` example, which the guides recommend copying.
+
+#[path = "../../../examples/kv/transport.rs"]
+mod transport;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::mpsc;
+
+use littleraft::cluster::{Inbox, Message, ReplicaId};
+use littleraft::config::Timing;
+use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft::storage::MemoryStorage;
+use littleraft::{Cluster, Replica, testing};
+use tokio::net::TcpListener;
+use tokio::runtime::{self, Handle, Runtime};
+
+use self::transport::Http;
+use crate::common::{Journal, TIMEOUT, members, until};
+
+/// The transport together with the application's HTTP server, which outlives it.
+struct Service {
+    http: Http,
+    listener: Option<TcpListener>,
+    runtime: Handle,
+}
+
+/// Returns a transport, and the runtime that stands for its process.
+fn service(address: &str) -> (Service, Runtime) {
+    let mut builder = runtime::Builder::new_multi_thread();
+    let process = builder.worker_threads(1).enable_all().build().unwrap();
+    let service = Service {
+        http: Http::default(),
+        listener: Some(process.block_on(TcpListener::bind(address)).unwrap()),
+        runtime: process.handle().clone(),
+    };
+    (service, process)
+}
+
+impl Cluster for Service {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        let _entered = self.runtime.enter();
+        let (listener, routes) = (self.listener.take(), transport::routes(inbox.clone()));
+        tokio::spawn(axum::serve(listener.unwrap(), routes).into_future());
+        self.http.start(inbox)
+    }
+
+    fn send(&self, address: &str, message: Box<Message>) {
+        self.http.send(address, message);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.http.max_message_bytes()
+    }
+}
+
+#[test]
+fn example_transport_passes_the_conformance_check() {
+    let members = members(3);
+    let addresses = [0, 1, 2].map(|at| members[at].1.as_str());
+    let mut processes = BTreeMap::new();
+    let connect = |id: ReplicaId| {
+        drop(processes.remove(&id));
+        let (service, process) = service(addresses[id.0 as usize - 1]);
+        processes.insert(id, process);
+        service
+    };
+    testing::cluster(addresses, connect).unwrap();
+}
+
+#[test]
+fn example_transport_reports_crashed_and_unreachable_peers() {
+    let members = members(3);
+    let (services, mut processes): (Vec<_>, Vec<_>) =
+        members.iter().map(|(_, address)| service(address)).unzip();
+    let (sender, crashes) = mpsc::channel();
+    let start = |(id, service): (u64, Service)| {
+        let sender = sender.clone();
+        let builder = Replica::builder(id)
+            .members(members.clone())
+            .storage(MemoryStorage::new())
+            .cluster(service)
+            .options(|options| options.timeout = TIMEOUT)
+            .observer(move |event| {
+                if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(leader))) = event {
+                    let _ = sender.send(*leader);
+                }
+            });
+        builder.start(Journal::default).unwrap()
+    };
+    let replicas = Vec::from_iter((1..).zip(services).map(start));
+    // With this election timeout, only a crash report starts an election.
+    let timing = Timing {
+        election: 2 * TIMEOUT,
+        ..Timing::default()
+    };
+    replicas[0].set_timing(timing).wait().unwrap();
+    for replica in &replicas {
+        replica.read(|_| ()).wait().unwrap();
+    }
+
+    let leader = replicas[0].status().leader.unwrap();
+    drop(processes.remove(leader.0 as usize - 1));
+    assert_eq!(crashes.recv_timeout(TIMEOUT), Ok(leader));
+    let survivor = &replicas[leader.0 as usize % 3];
+    until("the report of an unreachable peer", || {
+        survivor.status().disconnected.get(&leader).cloned()
+    });
+}

@@ -1,0 +1,129 @@
+//! How a replica detects that its log or its data directory has been lost.
+
+use std::fs;
+use std::path::Path;
+
+use littleraft::error::{StartError, StorageError};
+use littleraft_tools::recover::inspect_cluster;
+
+use crate::common::hosts::{FIRST, Hosts, propose};
+use crate::common::{Dir, stop, until};
+
+const FIRST_SEGMENT: &str = "0000000000000001.log";
+
+#[test]
+fn zeroed_log_tail_is_detected_after_a_clean_stop() {
+    let hosts = Hosts::new();
+    let replica = hosts.start(hosts.initial(1, 1));
+    propose(&replica, FIRST);
+    stop([replica]);
+    zero_from_first_command(&hosts.data(1).join(FIRST_SEGMENT));
+    let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
+    assert!(
+        matches!(error, StartError::Storage(StorageError::Corrupt(_))),
+        "{error}"
+    );
+}
+
+/// Copying the data directory of a running replica simulates a crash under write load.
+#[test]
+fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
+    let hosts = Hosts::new();
+    let replica = hosts.start(hosts.initial(1, 1));
+    propose(&replica, FIRST);
+    until("a checkpoint covers the first command", || {
+        propose(&replica, "one more");
+        let copy = Dir::new("zeroed-copy");
+        fs::create_dir(&copy.0).expect("creates");
+        let copy_file = |name: &str| fs::copy(hosts.data(1).join(name), copy.0.join(name));
+        // Copy the manifest first, so that the copied segments are at least as recent as the copied
+        // manifest.
+        for name in ["manifest", "identity", FIRST_SEGMENT] {
+            copy_file(name).expect("copies");
+        }
+        let _may_not_exist_yet = copy_file("0000000000000002.log");
+        zero_from_first_command(&copy.0.join(FIRST_SEGMENT));
+        let error = inspect_cluster(&copy.0).err()?;
+        error.to_string().contains("synced up to").then_some(())
+    });
+}
+
+fn zero_from_first_command(path: &Path) {
+    let mut bytes = fs::read(path).expect("reads");
+    let mut windows = bytes.windows(FIRST.len());
+    let at = windows.position(|window| window == FIRST.as_bytes());
+    bytes[at.expect("file should contain the command")..].fill(0);
+    fs::write(path, bytes).expect("writes");
+}
+
+/// Windows does not allow renaming a directory that has open files.
+#[cfg(unix)]
+#[test]
+fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
+    use std::{io, os::unix::fs::symlink, process::Command};
+
+    use littleraft::error::StopReason;
+
+    use crate::common::{Journal, Watchdog, await_start, members, outcome, test_builder, timing};
+
+    let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
+        |data, away| fs::rename(data, away).and_then(|()| fs::remove_dir_all(away)),
+        |data, away| fs::rename(data, away),
+        |link, copy| {
+            Command::new("cp").arg("-aL").args([link, copy]).status()?;
+            // Renaming a symbolic link replaces the directory atomically.
+            symlink(copy, link.with_extension("new"))?;
+            fs::rename(link.with_extension("new"), link)
+        },
+    ];
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("lost-directory"));
+    fs::create_dir(&dir.0).expect("creates");
+    fs::create_dir(dir.0.join("target")).expect("creates");
+    symlink("target", dir.0.join("2")).expect("links");
+    for (number, fault) in faults.into_iter().enumerate() {
+        let data = dir.0.join(number.to_string());
+        let builder = test_builder(1).members(members(1)).timing(timing());
+        let replica = builder
+            .data_dir(&data)
+            .start(Journal::default)
+            .and_then(await_start);
+        let replica = replica.expect("starts");
+        assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
+        fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
+        let reason = until("the replica stops", || replica.status().stopped);
+        assert!(matches!(reason, StopReason::Corrupt(_)), "{reason}");
+        stop([replica]);
+    }
+}
+
+/// Wine cannot delete a directory that has open files.
+#[cfg(unix)]
+#[test]
+fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
+    use littleraft::storage::{Identity, Storage, Write};
+    use littleraft_node::WalStorage;
+
+    let dir = Dir::new("failed-write");
+    let mut storage = WalStorage::new(dir.0.join("log")).without_threads();
+    let identity = Identity {
+        cluster: 1,
+        replica: 1.into(),
+        directory_id: 1,
+    };
+    storage.open(&identity).expect("opens");
+    fs::remove_dir_all(&dir.0).expect("deletes");
+    // A write that compacts the log triggers maintenance, which fails to create the next segment.
+    let writes = [Write {
+        number: 1,
+        hard_state: Default::default(),
+        base: Some(Box::default()),
+        entries: [].into(),
+    }];
+    storage
+        .append(&writes)
+        .expect("the segment should still be open");
+    let error = storage
+        .append(&writes)
+        .expect_err("the log should be closed");
+    assert!(matches!(error, StorageError::Corrupt(_)), "{error}");
+}

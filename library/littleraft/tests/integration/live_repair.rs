@@ -1,0 +1,673 @@
+//! Checks that a running replica is repaired, and that its handle stays valid.
+
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, mem};
+
+use littleraft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId};
+use littleraft::error::{
+    MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
+};
+use littleraft::raw::{
+    Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
+};
+use littleraft::status::State;
+use littleraft::storage::MemoryStorage;
+use littleraft::{Builder, Cluster, Context, Replica};
+
+use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters, with_short_timeout};
+use crate::common::{
+    Dir, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, timing, until,
+};
+
+const FIRST: &str = "the first command";
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Fault {
+    #[default]
+    None,
+    CorruptApply,
+    CorruptCommit,
+    Panic,
+    Diverge,
+}
+
+/// The fault injection and counters for the state machines of one replica.
+#[derive(Default)]
+struct Probe {
+    /// The fault to inject into the next command.
+    fault: Mutex<Fault>,
+    /// The error that the next call to the factory returns.
+    open_error: Mutex<Option<io::Error>>,
+    has_no_digest: AtomicBool,
+    fails_snapshots: AtomicBool,
+    has_failed_snapshot: AtomicBool,
+    opened: AtomicU64,
+    dropped: AtomicU64,
+}
+
+/// A state machine that counts commands in a file.
+struct Tally {
+    count: u64,
+    committed: (LogId, LibraryState),
+    fault: Fault,
+    file: PathBuf,
+    probe: Arc<Probe>,
+}
+
+impl Tally {
+    fn open(dir: &Path, probe: &Arc<Probe>) -> io::Result<Self> {
+        if let Some(error) = probe
+            .open_error
+            .lock()
+            .expect("lock should not be poisoned")
+            .take()
+        {
+            return Err(error);
+        }
+        let opened = probe.opened.fetch_add(1, Ordering::SeqCst);
+        assert_eq!(
+            opened,
+            probe.dropped.load(Ordering::SeqCst),
+            "the previous state machine is still open"
+        );
+        assert!(dir.is_dir());
+        let file = dir.join("tally");
+        let bytes = if file.exists() {
+            fs::read(&file)?
+        } else {
+            vec![0; 24]
+        };
+        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
+        let position = LogId {
+            term: number(8),
+            index: number(16),
+        };
+        Ok(Self {
+            count: number(0),
+            committed: (position, LibraryState(bytes[24..].to_vec().into())),
+            fault: Fault::None,
+            file,
+            probe: probe.clone(),
+        })
+    }
+}
+
+impl Drop for Tally {
+    fn drop(&mut self) {
+        self.probe.dropped.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+fn corrupt() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "bad checksum; page 7")
+}
+
+impl RawStateMachine for Tally {
+    type Kind = Durable;
+    type Command = Bytes;
+    type Response = u64;
+    type Snapshot = Vec<u8>;
+
+    const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
+
+    fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
+        let fault = mem::take(
+            &mut *self
+                .probe
+                .fault
+                .lock()
+                .expect("lock should not be poisoned"),
+        );
+        match fault {
+            Fault::None => {}
+            Fault::CorruptApply => return Err(corrupt()),
+            Fault::CorruptCommit => self.fault = fault,
+            Fault::Panic => panic!("injected panic"),
+            Fault::Diverge => self.count += 1000,
+        }
+        self.count += 1;
+        Ok(self.count)
+    }
+
+    fn snapshot(&self) -> io::Result<Vec<u8>> {
+        if self.probe.fails_snapshots.load(Ordering::SeqCst) {
+            self.probe.has_failed_snapshot.store(true, Ordering::SeqCst);
+            return Err(corrupt());
+        }
+        Ok(self.count.to_le_bytes().to_vec())
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        snapshot.read_exact(&mut bytes)?;
+        self.count = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.count).filter(|_| !self.probe.has_no_digest.load(Ordering::SeqCst))
+    }
+}
+
+impl DurableStateMachine for Tally {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
+        if self.fault == Fault::CorruptCommit {
+            return Err(corrupt());
+        }
+        let numbers = [self.count, position.term, position.index].map(u64::to_le_bytes);
+        fs::write(&self.file, [numbers.as_flattened(), &library.0].concat())?;
+        self.committed = (position, library.clone());
+        Ok(())
+    }
+
+    fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.count == 0)
+    }
+
+    fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.committed.clone()
+    }
+}
+
+type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
+
+/// A cluster of three replicas. The tests use `probe` to inject faults into the third replica.
+struct Three {
+    replicas: Vec<Replica<Tally>>,
+    probe: Arc<Probe>,
+    members: Vec<(u64, String)>,
+    adjust: Adjust,
+    dir: Dir,
+    _watchdog: Watchdog,
+}
+
+impl Three {
+    fn new(name: &str) -> Self {
+        Self::with(name, |_, builder| builder)
+    }
+
+    fn with(name: &str, adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
+        let mut three = Self {
+            replicas: Vec::new(),
+            probe: Arc::default(),
+            members: members(3),
+            adjust: Box::new(adjust),
+            dir: Dir::new(name),
+            _watchdog: Watchdog::new(),
+        };
+        three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
+        three.replicas.iter().for_each(await_entry);
+        three.propose(FIRST);
+        three.await_intact();
+        three
+    }
+
+    fn start(&self, id: u64) -> Result<Replica<Tally>, StartError> {
+        let probe = if id == 3 {
+            self.probe.clone()
+        } else {
+            Arc::default()
+        };
+        let builder = test_builder(id)
+            .members(self.members.clone())
+            .data_dir(self.dir.0.join(id.to_string()))
+            .options(|options| options.catch_up_bytes = 0)
+            .options(|options| options.retained_entries = Some(100))
+            .timing(timing());
+        (self.adjust)(id, builder).start_durable(move |dir| Tally::open(dir, &probe))
+    }
+
+    fn third(&self) -> &Replica<Tally> {
+        &self.replicas[2]
+    }
+
+    fn propose(&self, command: &'static str) {
+        until("a commit", || {
+            outcome(self.replicas[0].propose(command.into())).ok()
+        });
+    }
+
+    fn inject(&self, fault: Fault) {
+        *self
+            .probe
+            .fault
+            .lock()
+            .expect("lock should not be poisoned") = fault;
+        self.propose("trigger");
+    }
+
+    /// Waits until the third replica is a voter, and has the same state as the first replica.
+    fn await_intact(&self) {
+        let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
+        await_voters(self.third());
+        until("an intact replica", || {
+            (count(self.third())? == count(&self.replicas[0])?).then_some(())
+        });
+    }
+
+    /// Waits for the end of a repair, and returns its cause.
+    fn await_repair(&self) -> String {
+        let ended = self.third().status_when(|status| {
+            status
+                .repair
+                .as_ref()
+                .is_some_and(|repair| repair.finished_at.is_some())
+        });
+        let repair = outcome(ended).expect("replica should not stop").repair;
+        self.await_intact();
+        repair.expect("status should show the repair").cause
+    }
+
+    /// Compacts the log of the third replica.
+    fn compact(&self) {
+        until("the log is compacted", || {
+            Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
+                .into_iter()
+                .for_each(|pending| drop(outcome(pending)));
+            outcome(self.third().export_entries(1, 1))
+                .err()
+                .filter(|error| matches!(error, ReadError::Compacted { .. }))
+        });
+    }
+
+    /// Starts a repair that cannot complete during the test, because the other replicas are
+    /// stopped.
+    fn begin_blocked_repair(&self) {
+        stop(self.replicas[..2].to_vec());
+        self.third()
+            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
+        outcome(self.third().status_when(|status| status.repair.is_some()))
+            .expect("replica should not stop");
+    }
+
+    /// Truncates the active segment.
+    fn corrupt_log(&self) {
+        let (path, at) = self.first_command();
+        let file = fs::File::options().write(true).open(path).expect("opens");
+        file.set_len(at).expect("truncates");
+    }
+
+    /// Returns the third replica's first segment, and the offset of the first command in it.
+    fn first_command(&self) -> (std::path::PathBuf, u64) {
+        let path = self.dir.0.join("3/0000000000000001.log");
+        let bytes = fs::read(&path).expect("reads");
+        let at = bytes
+            .windows(FIRST.len())
+            .position(|window| window == FIRST.as_bytes());
+        (path, at.expect("log should contain the command") as u64)
+    }
+}
+
+impl Drop for Three {
+    fn drop(&mut self) {
+        stop(self.replicas.drain(..));
+    }
+}
+
+#[test]
+fn corrupt_state_is_repaired_behind_the_same_handle() {
+    for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
+        let three = Three::new("live-state");
+        let stale_file = three.dir.0.join("3/state/stale");
+        fs::write(&stale_file, "").expect("writes");
+        three.inject(fault);
+        assert_eq!(three.await_repair(), "bad checksum; page 7");
+        assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
+        assert!(
+            !stale_file.exists(),
+            "the whole directory should be moved aside"
+        );
+        until("a commit", || {
+            outcome(three.third().propose("more".into())).ok()
+        });
+    }
+}
+
+#[test]
+fn corrupt_log_is_repaired_behind_the_same_handle() {
+    let three = Three::new("live-log");
+    let stale_file = three.dir.0.join("3/state/stale");
+    fs::write(&stale_file, "").expect("writes");
+    three.corrupt_log();
+    let cause = three.await_repair();
+    assert!(!stale_file.exists(), "the state should be moved aside too");
+    assert!(
+        cause.contains("is corrupt at byte") && !cause.contains("backup"),
+        "{cause}"
+    );
+}
+
+/// A custom transport that counts its starts and drops.
+struct Counted<C> {
+    cluster: C,
+    probe: Arc<Probe>,
+}
+
+impl<C: Cluster> Cluster for Counted<C> {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        self.probe.opened.fetch_add(1, Ordering::SeqCst);
+        self.cluster.start(inbox)
+    }
+
+    fn send(&self, to: &str, message: Box<Message>) {
+        self.cluster.send(to, message);
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        self.cluster.max_message_bytes()
+    }
+}
+
+impl<C> Drop for Counted<C> {
+    fn drop(&mut self) {
+        self.probe.dropped.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn repair_reuses_custom_transport() {
+    let (hub, transports) = (MemoryCluster::new(), Arc::<Probe>::default());
+    let probe = transports.clone();
+    let three = Three::with("live-custom", move |id, builder| {
+        let (cluster, probe) = (hub.link(id), probe.clone());
+        builder.cluster(Counted { cluster, probe })
+    });
+    three.corrupt_log();
+    assert!(three.await_repair().contains("is corrupt at byte"));
+    let counts =
+        || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
+    assert_eq!(counts(), [3, 0]);
+
+    // The repaired replica's vote counts again.
+    stop([three.replicas[0].clone()]);
+    until("a commit", || {
+        outcome(three.third().propose("more".into())).ok()
+    });
+    assert_eq!(outcome(three.third().stop()), Ok(()));
+    assert_eq!(counts(), [3, 2]);
+}
+
+#[test]
+fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
+    let three = Three::new("live-status");
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let record = seen.clone();
+    let stopped = three.third().status_when(move |status| {
+        record
+            .lock()
+            .expect("lock should not be poisoned")
+            .push(status.revision);
+        status.stopped.is_some()
+    });
+    three.inject(Fault::CorruptApply);
+    three.await_repair();
+    assert!(!stopped.is_ready());
+    assert_eq!(outcome(three.third().stop()), Ok(()));
+    let last = outcome(stopped).expect("condition should hold");
+    assert_eq!(last.stopped, Some(StopReason::Requested));
+    assert!(
+        seen.lock()
+            .expect("lock should not be poisoned")
+            .is_sorted()
+    );
+}
+
+#[test]
+fn requests_time_out_during_a_blocked_repair() {
+    let three = Three::with("live-rejects", |id, builder| match id {
+        3 => with_short_timeout(builder),
+        _ => builder,
+    });
+    three.begin_blocked_repair();
+    let replica = three.third();
+    let status = replica.status();
+    assert_eq!(
+        (status.stopped, status.leader, status.state),
+        (None, None, State::Follower)
+    );
+    assert_eq!(
+        status
+            .repair
+            .map(|repair| (repair.cause, repair.finished_at)),
+        Some(("bad page".into(), None))
+    );
+    assert_eq!(
+        outcome(replica.propose("x".into())),
+        Err(ProposeError::Repairing)
+    );
+    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::Repairing));
+    assert_eq!(
+        outcome(replica.read_stale(|_| ())).err(),
+        Some(ReadError::Repairing)
+    );
+    assert_eq!(
+        outcome(replica.export_entries(1, 1)),
+        Err(ReadError::Repairing)
+    );
+    let change = replica.change_members(MemberChange::new().remove(1).timeout(SHORT_TIMEOUT));
+    assert_eq!(outcome(change), Err(MembersError::Repairing));
+}
+
+#[test]
+fn requests_wait_for_the_end_of_a_repair() {
+    let mut three = Three::new("live-waits");
+    let count = outcome(three.third().read(|tally| tally.count)).unwrap();
+    three.begin_blocked_repair();
+    await_status(three.third(), |status| status.joining.is_some());
+    let proposed = three.third().propose("x".into());
+    for id in [1, 2] {
+        three.replicas[id as usize - 1] = three.start(id).expect("replica should restart");
+    }
+    assert_eq!(outcome(proposed), Ok(count + 1));
+    assert_eq!(three.await_repair(), "bad page");
+}
+
+#[test]
+fn stop_interrupts_a_repair_and_releases_the_directory() {
+    let three = Three::new("live-stop");
+    three.begin_blocked_repair();
+    let reason = StopReason::CorruptState("bad page".into());
+    assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
+    assert_eq!(three.third().status().stopped, Some(reason));
+    assert_eq!(
+        outcome(three.third().propose("x".into())),
+        Err(ProposeError::Stopped)
+    );
+    assert!(three.dir.0.join("3/state/tally").exists());
+    stop([three.start(3).expect("replica should restart")]);
+}
+
+#[test]
+fn dropping_the_last_handle_interrupts_a_repair() {
+    let mut three = Three::new("live-drop");
+    three.begin_blocked_repair();
+    let stopped = three.third().status_when(|status| status.stopped.is_some());
+    three.replicas.pop();
+    assert!(outcome(stopped).is_ok());
+}
+
+#[test]
+fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
+    let mut three = Three::new("live-open");
+    stop(three.replicas.pop());
+    let fail_open = |error| {
+        *three
+            .probe
+            .open_error
+            .lock()
+            .expect("lock should not be poisoned") = Some(error)
+    };
+    fail_open(io::Error::other("permission denied"));
+    let started = three.start(3).map(drop);
+    assert!(matches!(
+        started,
+        Err(StartError::Storage(StorageError::Fatal(_)))
+    ));
+    assert!(three.dir.0.join("3/state/tally").exists());
+
+    fail_open(io::Error::new(ErrorKind::InvalidData, "bad header"));
+    three
+        .replicas
+        .push(three.start(3).expect("repair should succeed"));
+    assert_eq!(three.await_repair(), "bad header");
+}
+
+#[test]
+fn failed_restart_stops_the_replica() {
+    let three = Three::new("live-restart");
+    *three
+        .probe
+        .open_error
+        .lock()
+        .expect("lock should not be poisoned") = Some(io::Error::other("no disk"));
+    three.inject(Fault::CorruptApply);
+    let reason = until("the stop", || three.third().status().stopped);
+    let expected = StopReason::StartFailed {
+        error: "no disk".into(),
+        is_corrupt: false,
+    };
+    assert_eq!(reason, expected);
+    assert_eq!(outcome(three.third().stop()), Err(expected));
+}
+
+#[test]
+fn panic_is_not_repaired() {
+    let three = Three::new("live-panic");
+    three.inject(Fault::Panic);
+    let reason = until("the stop", || three.third().status().stopped);
+    assert!(matches!(reason, StopReason::Command { .. }), "{reason}");
+    assert_eq!(three.third().status().repair, None);
+}
+
+#[test]
+fn corruption_stops_replica_if_repair_is_not_allowed() {
+    let mut three = Three::with("live-limit", |_, builder| {
+        builder.repair(|repair| repair.repairs_per_day = 0)
+    });
+    let assert_stops = |three: &Three| {
+        three
+            .third()
+            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
+        let reason = until("the stop", || three.third().status().stopped);
+        assert_eq!(reason, StopReason::CorruptState("bad page".into()));
+        assert!(three.dir.0.join("3/state/tally").exists());
+    };
+    assert_stops(&three);
+    stop(three.replicas.pop());
+    three.adjust = Box::new(|_, builder| builder.repair(|repair| repair.enabled = false));
+    three.replicas.push(three.start(3).expect("starts"));
+    assert_stops(&three);
+}
+
+#[test]
+fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
+    let builder = test_builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
+    let started = builder
+        .storage(MemoryStorage::new())
+        .start_durable(|dir| Tally::open(dir, &Arc::default()))
+        .and_then(await_start);
+    assert!(matches!(started, Err(StartError::NoDataDir)), "{started:?}");
+    assert!(!Path::new("little-raft-77").exists());
+}
+
+#[test]
+fn diverged_replica_stops_until_it_is_wiped() {
+    let mut three = Three::with("live-diverged", |_, builder| {
+        builder.options(|options| options.digest_interval = Duration::from_millis(20))
+    });
+    three.inject(Fault::Diverge);
+    let reason = until("the stop", || three.third().status().stopped);
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(
+        reason.to_string().contains("to wipe this replica"),
+        "{reason}"
+    );
+    assert_eq!(three.third().status().repair, None);
+    stop(three.replicas.pop());
+    assert!(three.dir.0.join("3/state/tally").exists());
+
+    // The replica must not detect the divergence again by replaying its log.
+    three.probe.has_no_digest.store(true, Ordering::SeqCst);
+    let started = three.start(3);
+    assert!(
+        matches!(started, Err(StartError::Diverged { .. })),
+        "{started:?}"
+    );
+
+    fs::remove_dir_all(three.dir.0.join("3")).expect("deletes");
+    three.replicas.push(three.start(3).expect("starts"));
+    three.await_repair();
+}
+
+#[test]
+fn state_that_is_lost_after_its_log_is_repaired() {
+    let mut three = Three::new("live-lost-twice");
+    // After a clean stop, the state is durable.
+    stop(three.replicas.drain(..));
+    let dir = three.dir.0.join("3");
+    for entry in fs::read_dir(&dir)
+        .expect("lists")
+        .map(|entry| entry.expect("lists").path())
+    {
+        if entry.is_file() && !entry.ends_with("members") {
+            fs::remove_file(entry).expect("deletes");
+        }
+    }
+    // This start creates an empty log, but no cluster admits it.
+    stop([three.start(3).expect("starts")]);
+    fs::remove_file(dir.join("state/tally")).expect("deletes");
+    three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
+    three.await_intact();
+}
+
+#[test]
+fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
+    let mut three = Three::new("local-log");
+    three.propose("the last command");
+    three.await_intact();
+    let count = outcome(three.third().read(|tally| tally.count)).unwrap();
+    stop(three.replicas.clone());
+    let (file, offset) = three.first_command();
+    crate::common::overwrite(&file, offset, b"?");
+    // A member that had lost its vote could not form a quorum with only one other member.
+    three.replicas = vec![three.start(3).unwrap(), three.start(1).unwrap()];
+    assert_eq!(
+        until("a read", || outcome(
+            three.replicas[0].read(|tally| tally.count)
+        )
+        .ok()),
+        count
+    );
+}
+
+#[test]
+fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
+    let mut three = Three::new("other-source");
+    three.compact();
+    three.probe.fails_snapshots.store(true, Ordering::SeqCst);
+    let probe = three.probe.clone();
+    let has_failed = || probe.has_failed_snapshot.load(Ordering::SeqCst);
+    // After an election, another replica sends the snapshot, and the attempt is repeated.
+    while !has_failed() {
+        until("the third replica leads", || {
+            for replica in &three.replicas {
+                let _ = outcome(replica.transfer_leadership(Some(ReplicaId(3))));
+            }
+            (three.third().status().state == State::Leader).then_some(())
+        });
+        stop([three.replicas[0].clone()]);
+        fs::remove_dir_all(three.dir.0.join("1")).unwrap();
+        three.replicas[0] = three.start(1).unwrap();
+        until("a snapshot", || {
+            let repair = three.replicas[0].status().repair;
+            (has_failed() || repair?.finished_at.is_some()).then_some(())
+        });
+    }
+    // A repair before the wiped member has caught up could never complete.
+    assert_eq!(three.await_repair(), "bad checksum; page 7");
+    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
+}

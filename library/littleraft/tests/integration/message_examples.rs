@@ -1,0 +1,325 @@
+//! The messages in `fixtures/messages.txt`. They contain every variant of every enum, and
+//! adjacent fields have different values, so that a changed order is detected.
+
+use std::time::Duration;
+
+use littleraft::raw::Bytes;
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
+use littleraft_core::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
+    Stamp, VoteKind,
+};
+use littleraft_core::{
+    Change, ChangeError, Codec, Entry, EntryKind, LogId, Member, MemberId, Membership, Message,
+    Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
+};
+
+const ID: ReplicaId = ReplicaId(8);
+const POSITION: LogId = LogId { term: 9, index: 10 };
+const STAMP: Stamp = Stamp {
+    number: 11,
+    sent: 12,
+    round: 13,
+    estimate: 14,
+};
+const TIMING: Timing = Timing {
+    heartbeat: Duration::from_millis(15),
+    election: Duration::from_millis(160),
+};
+
+pub fn messages() -> impl Iterator<Item = Message> {
+    let bodies = [
+        elections(),
+        replication(),
+        snapshots(),
+        requests(),
+        rejections(),
+        joining(),
+    ];
+    bodies.into_iter().flatten().map(|body| Message {
+        cluster: 1,
+        from: MemberId::new(2, 3),
+        to: MemberId::new(4, 5),
+        process: 6,
+        term: 7,
+        body,
+    })
+}
+
+fn members() -> Vec<Member> {
+    let replaced = Member {
+        directory_id: Some(21),
+        replacement: Some(Replacement {
+            directory_id: 22,
+            is_promoted: true,
+        }),
+        priority: 23,
+        metadata: "24".into(),
+        ..Member::voter(1, "one:7001")
+    };
+    let learner = Member {
+        role: None,
+        next_role: Some(Role::Learner),
+        promote_when_caught_up: true,
+        replaces: Some(ReplicaId(1)),
+        ..Member::voter(2, "two:7002")
+    };
+    let witness = Member {
+        directory_id: Some(25),
+        ..Member::witness(3, "three:7003")
+    };
+    vec![replaced, learner, witness]
+}
+
+fn base() -> SnapshotMeta {
+    SnapshotMeta {
+        position: POSITION,
+        membership: Membership {
+            version: 31,
+            members: members(),
+            timing: Some(TIMING),
+            cluster: 32,
+            token_hash: 33,
+            settings_hash: 34,
+        },
+        terms: vec![LogId::new(1, 2), LogId::new(5, 9)],
+    }
+}
+
+fn elections() -> Vec<Body> {
+    let mut bodies = vec![
+        Body::TimeoutNow,
+        Body::Transfer(None),
+        Body::Transfer(Some(ID)),
+        Body::Stopped,
+        Body::Removed {
+            committed: POSITION,
+            is_replaced: true,
+        },
+    ];
+    for kind in [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer] {
+        let (number, sent) = (41, 42);
+        bodies.push(Body::RequestVote(RequestVote {
+            number,
+            sent,
+            estimate: 43,
+            kind,
+            last: POSITION,
+        }));
+        bodies.push(Body::RequestVoteReply(RequestVoteReply {
+            number,
+            sent,
+            kind,
+            granted: kind == VoteKind::PreVote,
+        }));
+    }
+    bodies
+}
+
+fn replication() -> Vec<Body> {
+    let kinds = [
+        EntryKind::Noop,
+        EntryKind::Command,
+        EntryKind::Membership,
+        EntryKind::Session,
+        EntryKind::Digest,
+        EntryKind::Wake,
+    ];
+    let entries = (11..).zip(kinds).map(|(index, kind)| {
+        let payload = match kind {
+            EntryKind::Membership => base().membership.to_bytes(),
+            _ => Bytes::from("51"),
+        };
+        Entry {
+            position: LogId::new(index, 9),
+            kind,
+            time: 52,
+            checksum: crc32c::crc32c(&payload),
+            payload,
+            proposal: 50,
+        }
+    });
+    let append = AppendEntries {
+        stamp: STAMP,
+        prev: POSITION,
+        committed: 53,
+        compact_to: 54,
+        entries: entries.collect(),
+        time: 55,
+        acknowledged: Some(56),
+    };
+    let outcomes = [
+        AppendOutcome::Matched(57),
+        AppendOutcome::Rejected {
+            prev: 58,
+            hint: POSITION,
+        },
+        AppendOutcome::Heartbeat,
+    ];
+    let replies = outcomes.map(|outcome| {
+        Body::AppendEntriesReply(AppendEntriesReply {
+            stamp: STAMP,
+            promise: 59,
+            is_eligible_to_lead: true,
+            applied: 60,
+            outcome,
+        })
+    });
+    let heartbeat = Heartbeat {
+        stamp: STAMP,
+        committed: 61,
+    };
+    [
+        &[Body::AppendEntries(append), Body::Heartbeat(heartbeat)][..],
+        &replies,
+    ]
+    .concat()
+}
+
+fn snapshots() -> Vec<Body> {
+    let contents = [
+        Content::Streamed(71),
+        Content::Stored {
+            length: 72,
+            checksum: 73,
+        },
+    ];
+    let chunks = contents.map(|content| {
+        Body::InstallSnapshot(Box::new(InstallSnapshot {
+            number: 74,
+            base: base(),
+            content,
+            offset: 75,
+            data: "76".into(),
+            done: true,
+        }))
+    });
+    let outcomes = [
+        SnapshotOutcome::Stored(77),
+        SnapshotOutcome::Received,
+        SnapshotOutcome::Rejected,
+    ];
+    let replies = outcomes.map(|outcome| {
+        Body::InstallSnapshotReply(InstallSnapshotReply {
+            number: 78,
+            outcome,
+        })
+    });
+    [&chunks[..], &replies, &[Body::BeginLogAfter(base().into())]].concat()
+}
+
+fn requests() -> Vec<Body> {
+    let changes = vec![
+        Change::Add(Member::voter(ID, "eight:7008")),
+        Change::Remove(ID),
+        Change::SetRole(ID, Role::Voter),
+        Change::SetAddress(ID, "81".into()),
+        Change::SetPriority(ID, 82),
+        Change::Claim(MemberId::new(ID, 83)),
+        Change::SetTiming(TIMING),
+        Change::SetMetadata(ID, "84".into()),
+    ];
+    let payload = changes.to_bytes();
+    let proposal = Proposal {
+        after: 85,
+        members_version: Some(86),
+        ..Proposal::new(EntryKind::Membership, crc32c::crc32c(&payload), payload)
+    };
+    vec![
+        Body::Forward(Forward {
+            number: 87,
+            proposal,
+        }),
+        Body::ReadIndex(88),
+        Body::ReadIndexReply {
+            number: 89,
+            index: 90,
+        },
+        Body::Query(91, "92".into()),
+        Body::Answer(93, Some("94".into())),
+        Body::Answer(u64::MAX, None),
+    ]
+}
+
+fn rejections() -> Vec<Body> {
+    let errors = [
+        ChangeError::InProgress,
+        ChangeError::MemberNotFound(ID),
+        ChangeError::AlreadyMember(ID),
+        ChangeError::AddressInUse("101".into(), ID),
+        ChangeError::NoVoters,
+        ChangeError::Lagging(ID, Some(102)),
+        ChangeError::Timing(TIMING),
+        ChangeError::Unreadable,
+        ChangeError::NoQuorum(vec![ID]),
+        ChangeError::Witness(ID),
+        ChangeError::NoEligibleLeader,
+        ChangeError::StillActive(ID),
+        ChangeError::Unconfirmed,
+    ];
+    let others = [
+        Rejection::NoLeader,
+        Rejection::Transferring,
+        Rejection::Busy,
+        Rejection::DiskFull,
+        Rejection::VersionMismatch(103),
+        Rejection::Gap(104),
+        Rejection::Witness,
+        Rejection::PrefixInUse,
+        Rejection::ApplyPaused,
+    ];
+    let rejections = others.into_iter().chain(errors.map(Rejection::Change));
+    Vec::from_iter(rejections.map(|rejection| Body::ForwardRejected(105, rejection)))
+}
+
+fn joining() -> Vec<Body> {
+    let ping = Box::new(Ping {
+        source: "one:7001".into(),
+        target: "two:7002".into(),
+        missing: vec![MemberId::new(ID, 111)],
+        is_caught_up: true,
+        settings_hash: Some(112),
+    });
+    let request = JoinRequest {
+        address: "eight:7008".into(),
+        witness: false,
+        token_hash: Some(113),
+        may_add: true,
+        initial_members: members(),
+    };
+    let mut bodies = vec![
+        Body::Ping(ping.clone()),
+        Body::Pong(ping, vec![(MemberId::new(ID, 114), "eight:7008".into())]),
+        Body::Join(request.into()),
+    ];
+    let reasons = [
+        JoinRejection::Token,
+        JoinRejection::NotListed,
+        JoinRejection::AddressOf(ID),
+        JoinRejection::OtherAddress("115".into()),
+        JoinRejection::Witness,
+        JoinRejection::StillActive,
+        JoinRejection::OtherCluster,
+        JoinRejection::NoLeader,
+        JoinRejection::Repairing,
+        JoinRejection::OtherSettings,
+        JoinRejection::NotReady,
+        JoinRejection::InProgress,
+    ];
+    let others = [
+        JoinOutcome::Accepted(base()),
+        JoinOutcome::NoCluster {
+            settings_hash: Some(116),
+            initial_state: Some(117),
+        },
+    ];
+    for outcome in others.into_iter().chain(reasons.map(JoinOutcome::Rejected)) {
+        bodies.push(Body::JoinReply(Box::new(JoinReply {
+            address: "eight:7008".into(),
+            process: 118,
+            outcome,
+        })));
+    }
+    bodies
+}

@@ -1,0 +1,91 @@
+//! Clusters that have grown from one initial member, which has nobody to consult after a disk loss.
+
+use littleraft::Replica;
+use littleraft::error::{JoinError, StartError, StopReason};
+
+use crate::common::hosts::{
+    FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands,
+};
+use crate::common::{Journal, outcome, stop, until};
+
+/// Grows a cluster from one member to three, and stops it.
+fn grow_and_stop(hosts: &Hosts) {
+    let first = hosts.start(hosts.initial(1, 1));
+    assert_eq!(outcome(first.propose(FIRST.into())), Ok(1));
+    let others = start_others(hosts);
+    // The second round includes any member that was added during the first one.
+    for _ in 0..2 {
+        others.iter().chain([&first]).for_each(await_healthy);
+    }
+    until("the member file lists both others", || {
+        let file = littleraft_node::Repairer::new(hosts.data(1)).member_file();
+        (file.unwrap()?.members.voters().count() == 3).then_some(())
+    });
+    stop(others.into_iter().chain([first]));
+}
+
+fn start_others(hosts: &Hosts) -> [Replica<Journal>; 2] {
+    [2, 3].map(|id| hosts.start(hosts.joining(id, 1)))
+}
+
+#[test]
+fn wiped_sole_initial_member_does_not_bootstrap_again() {
+    let hosts = Hosts::new();
+    grow_and_stop(&hosts);
+    hosts.delete_data(1);
+    let first = hosts.start(hosts.initial(1, 1));
+    let former = JoinError::FormerMembers(vec![2.into(), 3.into()], hosts.member_file(1));
+    await_joining(&first, &former);
+    let [_second, third] = start_others(&hosts);
+    await_healthy(&first);
+
+    // A member that joined later also rejoins with its original settings.
+    stop([third]);
+    hosts.delete_data(3);
+    await_healthy(&hosts.start(hosts.joining(3, 1)));
+}
+
+#[test]
+fn wiped_first_member_stops_its_duplicate_cluster() {
+    let hosts = Hosts::new();
+    grow_and_stop(&hosts);
+    hosts.wipe(1);
+    let duplicate = hosts.start(hosts.initial(1, 1));
+    assert_eq!(outcome(duplicate.propose("duplicate".into())), Ok(1));
+
+    let [second, _third] = start_others(&hosts);
+    await_stop(&duplicate);
+    let stopped = outcome(duplicate.stop());
+    assert!(
+        matches!(stopped, Err(StopReason::ClusterConflict { .. })),
+        "{stopped:?}"
+    );
+    assert_eq!(commands(&second), [FIRST]);
+    let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
+    assert!(
+        matches!(error, StartError::ClusterConflict { .. }),
+        "{error}"
+    );
+    hosts.assert_data_is_kept(1);
+
+    // The remedy that the error names.
+    hosts.wipe(1);
+    await_healthy(&hosts.start(hosts.joining(1, 2)));
+}
+
+#[test]
+fn first_member_of_a_grown_duplicate_stops() {
+    let hosts = Hosts::new();
+    grow_and_stop(&hosts);
+    hosts.wipe(1);
+    let duplicate = hosts.start(hosts.initial(1, 1));
+    await_voters(&hosts.start(hosts.joining(4, 1)));
+
+    let original = start_others(&hosts);
+    let reason = await_stop(&duplicate);
+    assert!(
+        matches!(reason, StopReason::ClusterConflict { .. }),
+        "{reason}"
+    );
+    assert_eq!(original.each_ref().map(commands), [[FIRST]; 2]);
+}

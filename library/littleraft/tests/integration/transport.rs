@@ -1,0 +1,117 @@
+//! Custom transports, which only send and receive messages.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use littleraft::cluster::{Inbox, MemberId, Message};
+use littleraft::error::{StopReason, TransferError};
+use littleraft::{Cluster, Replica};
+use littleraft_core::message::Body;
+
+use crate::common::filter::Filter;
+use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, propose};
+use crate::common::{Journal, TestCluster, outcome, until};
+
+/// A transport on the application's port. The application routes incoming messages itself.
+#[derive(Clone, Default)]
+struct SharedPort(Arc<Mutex<BTreeMap<String, Inbox>>>);
+
+impl SharedPort {
+    fn serve(&self, replica: &Replica<Journal>) {
+        let inbox = replica.inbox();
+        self.0.lock().unwrap().insert(inbox.address().into(), inbox);
+    }
+}
+
+impl Cluster for SharedPort {
+    fn start(&mut self, _: Inbox) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn send(&self, address: &str, message: Box<Message>) {
+        let inbox = self.0.lock().unwrap().get(address).cloned();
+        if let Some(inbox) = inbox {
+            inbox.deliver(message);
+        }
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        1 << 20
+    }
+}
+
+#[test]
+fn application_delivers_to_the_inbox_even_after_a_stop() {
+    let (hosts, port) = (Hosts::new(), SharedPort::default());
+    let start = |id| {
+        let replica = hosts.start(hosts.initial(id, 3).cluster(port.clone()));
+        port.serve(&replica);
+        replica
+    };
+    let [first, second, third] = [1, 2, 3].map(start);
+    propose(&first, FIRST);
+    [&second, &third].into_iter().for_each(await_healthy);
+    assert_eq!(outcome(third.stop()), Ok(()));
+
+    let (inbox, peer) = (third.inbox(), hosts.address(1));
+    inbox.deliver(Message {
+        cluster: third.status().cluster_id,
+        from: MemberId::new(1, 1),
+        to: MemberId::new(3, 3),
+        process: 1,
+        term: 1,
+        body: Body::TimeoutNow,
+    });
+    inbox.unreachable(peer, "a test");
+    inbox.crashed(peer);
+    inbox.rejected(peer, "a test");
+    propose(&first, "without the third");
+    assert_eq!(await_stop(&third), StopReason::Requested);
+
+    // The old inbox does not hold the data directory.
+    await_healthy(&start(3));
+    drop(inbox);
+}
+
+#[test]
+fn inbox_does_not_keep_the_replica_running() {
+    let mut cluster = TestCluster::new(1);
+    let inbox = cluster.at(1).inbox();
+    let stopped = cluster.at(1).status_when(|status| status.stopped.is_some());
+    cluster.replicas.clear();
+    outcome(stopped).unwrap();
+    assert_eq!(inbox.address(), "1");
+}
+
+#[test]
+fn any_replica_transfers_leadership() {
+    Hosts::on_each_transport(|hosts| {
+        let replicas = hosts.three();
+        let follows = |replica: &&Replica<Journal>| {
+            replica.status().leader.is_some_and(|id| id != replica.id())
+        };
+        until("a forwarded transfer", || {
+            let follower = replicas.iter().find(follows)?;
+            let leader = outcome(follower.transfer_leadership(Some(follower.id())));
+            (leader == Ok(follower.id())).then_some(())
+        });
+    });
+}
+
+#[test]
+fn lost_transfer_request_times_out() {
+    let hosts = Hosts::new();
+    let _first = hosts.start(hosts.initial(1, 1));
+    let link = Filter(hosts.hub().link(2), |body| {
+        !matches!(body, Body::Transfer(_))
+    });
+    let second = hosts.start(hosts.joining(2, 1).cluster(link));
+    // An election may make the second replica the leader, or leave it without one.
+    until("a timeout", || {
+        let leader = second.status().leader?;
+        let other = 3 - leader.0;
+        let transferred = outcome(second.transfer_leadership(Some(other.into())));
+        (transferred == Err(TransferError::TimedOut)).then_some(())
+    });
+}
