@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
-    /// durable.
+    /// durable and intact.
     pub(super) fn survivor(&self) -> Option<u64> {
         let leader = self
             .leader()
@@ -60,8 +60,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_newest = self
             .members_running()
             .all(|replica| replica.progress().term <= progress.term);
-        let is_full = !self.hosts[&leader].setup.is_witness;
-        let has_all = is_full && is_newest && progress.durable == progress.last;
+        let has_all = is_newest && progress.durable == progress.last && !self.is_corrupted(leader);
         (has_all && self.can_be_spared(leader)).then_some(leader)
     }
 

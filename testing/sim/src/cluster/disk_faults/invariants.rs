@@ -241,7 +241,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             StartError::Diverged { .. } if volume.needs_operator => {
                 "diverged member refused to restart"
             }
-            StartError::ClusterConflict { .. } if volume.is_foreign => {
+            StartError::ClusterConflict { .. } if volume.is_foreign || volume.needs_operator => {
                 "duplicate cluster refused to restart"
             }
             _ => return false,
@@ -261,13 +261,17 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks a stop that the engine has requested. Only a replaced directory, or a replica of
     /// another cluster, may stop without corruption.
     pub(in crate::cluster) fn check_stop(&mut self, id: u64, reason: &StopReason) {
+        let is_conflict = matches!(reason, StopReason::ClusterConflict { .. });
         if *reason == StopReason::Replaced {
             self.reach("replaced directory stopped");
+            self.request_wipe(id);
+        } else if is_conflict && !self.volume(id).is_foreign && !self.has_quorum_of_disks(None) {
+            // Once the wiped majority has joined a duplicate, the original looks like one too.
             self.request_wipe(id);
         } else if !self.volume(id).is_foreign {
             let text = format!("replica {id} of the original cluster stopped: {reason}");
             self.violate("no unexpected stops", text);
-        } else if matches!(reason, StopReason::ClusterConflict { .. }) {
+        } else if is_conflict {
             self.reach("duplicate cluster stopped");
         }
     }
