@@ -24,10 +24,10 @@ for (const [name, server] of Object.entries({ watch: {}, demo: { mode: 'demo' },
   }
 }
 
-/** Returns whether the diagram has been resized to fit its container. */
+/** Returns whether the diagram and the charts have been resized to fit their containers. */
 function drawn() {
-  const box = document.querySelector('.ring');
-  return Math.abs(box.querySelector('svg').getBoundingClientRect().width - box.clientWidth) < 2;
+  const fits = box => Math.abs(box.querySelector('svg, .u-wrap')?.getBoundingClientRect().width - box.clientWidth) < 2;
+  return [...document.querySelectorAll('.ring, .chart')].every(fits);
 }
 
 /** Runs in the browser. Returns a description of each layout problem. */

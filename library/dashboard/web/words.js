@@ -23,7 +23,7 @@ const en = {
   liveGroup: 'Live cluster',
   health: 'Health',
 
-  empty: 'No replicas discovered yet.',
+  empty: () => 'No replicas discovered yet.',
   noMajority: h => `No quorum: ${h.up} of ${h.all} online. Writes are blocked until ${h.missing} more ${is(h.missing)} back.`,
   noLeader: h => `No leader: ${h.up} of ${h.all} online. Writes are blocked until a leader is elected.`,
   well: h => `Healthy: ${replica(h.leader)} is the leader, ${h.up} of ${h.all} online. `
@@ -147,7 +147,7 @@ const zh = {
   liveGroup: '运行中的集群',
   health: '健康状况',
 
-  empty: '还没有已知的副本。',
+  empty: () => '还没有已知的副本。',
   noMajority: h => `没有多数：${h.all} 个副本中只有 ${h.up} 个应答。再有 ${h.missing} 个恢复之前，无法写入。`,
   noLeader: h => `没有领导者：${h.all} 个副本中有 ${h.up} 个应答。其中一个赢得选举之前，写入需要等待。`,
   well: h => `一切正常：${fuben(h.leader)} 是领导者，${h.all} 个副本中有 ${h.up} 个应答。` + (h.spare ? `可以坏 ${h.spare} 个。` : '坏一个，写入就会停止，直到它恢复。'),
