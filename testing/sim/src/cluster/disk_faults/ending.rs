@@ -90,7 +90,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if has_former_state && self.volume(id).is_foreign {
                 self.reach("foreign state without a log kept");
             }
+            // A corrupt directory that has never run takes its cluster from the host's member file.
+            let last_cluster = self.disks().last_clusters.get(&id).copied();
+            let was_foreign = last_cluster.is_some_and(|cluster| cluster != self.cluster);
             let volume = self.volume(id);
+            volume.needs_operator |= was_foreign && volume.is_corrupt && volume.cluster.is_none();
             if volume.is_foreign || volume.needs_operator || has_former_state || is_forgotten {
                 self.log_event(format!("the operator wipes {id}"));
                 self.stop_host(id);

@@ -124,6 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else if is_successor && last == 0 {
             self.reach("empty directory admitted");
         }
+        self.disks().last_clusters.insert(id, cluster);
         self.check_volume(id, Some(directory_id), last);
         self.check_not_diverged(id);
         let has_state = self.has_files(id, MACHINE_DIR);

@@ -89,6 +89,8 @@ pub(super) struct Disks {
     is_built: bool,
     /// The volume of each host.
     mounted: BTreeMap<u64, Volume>,
+    /// The cluster in which each host last ran.
+    last_clusters: BTreeMap<u64, u64>,
     /// The volumes that no host has mounted, with their files.
     unmounted: Vec<(Volume, SimDisk)>,
     /// The files of a state machine from another cluster, created on first use.
@@ -102,6 +104,7 @@ impl Disks {
             layout,
             is_built: false,
             mounted: BTreeMap::new(),
+            last_clusters: BTreeMap::new(),
             unmounted: Vec::new(),
             foreign_state: None,
             watch: CommitWatch::default(),
