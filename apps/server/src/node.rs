@@ -249,9 +249,12 @@ impl Node {
         changed.map_err(members_error_status)
     }
 
-    /// A change of voters takes up to six round trips.
+    /// A change of voters takes up to six round trips. Like other timeouts, this one at most doubles
+    /// on a slow network.
     fn change_timeout(&self) -> Duration {
-        CHANGE_TIMEOUT.max(3 * self.status().election_timeout)
+        let status = self.status();
+        let configured = CHANGE_TIMEOUT.max(3 * status.timing.election);
+        (3 * status.election_timeout).clamp(configured, 2 * configured)
     }
 
     /// Changes the cluster-wide timeouts.

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import socket
+import statistics
 import sys
 import threading
 import time
@@ -59,17 +60,20 @@ class Load:
     elections: int = 0
     # The longest time without an acknowledged write, in seconds.
     gap: float = 0
+    # The median latency of the acknowledged writes, in milliseconds.
+    median: float = float("inf")
 
 
 class Servers(Cluster):
-    def __init__(self, lab, binary):
+    def __init__(self, lab, binary, is_etcd=False):
         super().__init__(names=[])
         self.lab, self.binary = lab, binary
+        self.command = [binary] if is_etcd else [binary, "serve"]
         for host in HOSTS:
             Server(self, host)
 
     def bootstrap(self, *flags, wrapper=()):
-        self.start(*wrapper, self.binary, "serve", *flags)
+        self.start(*wrapper, *self.command, *flags)
         return self.ready()
 
     def ready(self):
@@ -86,11 +90,14 @@ class Servers(Cluster):
     def load(self, *servers, pause=0.1):
         """Writes through `servers` during the block. The result is complete afterward."""
         term, times, errors, end = self.term(), [time.monotonic()], [], threading.Event()
+        latencies = []
 
         def write(server):
             while not end.wait(pause):
                 try:
+                    start = time.monotonic()
                     server.put("key", "x" * 128)
+                    latencies.append(1000 * (time.monotonic() - start))
                     times.append(time.monotonic())
                 except REQUEST_ERRORS as error:
                     errors.append(error)
@@ -104,6 +111,8 @@ class Servers(Cluster):
                 end.set()
             list(clients)
         load.writes, load.errors, load.elections = len(times) - 1, len(errors), self.term() - term
+        if latencies:
+            load.median = round(statistics.median(latencies), 1)
         load.gap = round(max(b - a for a, b in itertools.pairwise([*sorted(times), time.monotonic()])), 3)
 
     def use_proxies(self):

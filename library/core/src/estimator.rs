@@ -4,6 +4,9 @@
 //! does not affect the timeouts of the others. A replica without a leader measures the replies to
 //! its vote requests. Only late messages raise an estimate, and silence never does.
 //!
+//! A leader must not set the timeout by which it is judged, so a follower limits that estimate to
+//! what its round trips to the *other* voters require. Only large messages may exceed the limit.
+//!
 //! Like TCP's estimator (RFC 6298), it at most doubles per round trip. It follows the recent
 //! maximum instead of the mean, because the delays on a lossy connection are rare and long.
 
@@ -38,6 +41,12 @@ impl Estimator {
     pub(crate) fn adopt(&mut self, estimate: u64, elapsed: u64) {
         self.decay(0, elapsed);
         *self = Self::new(self.estimate.max(estimate));
+    }
+
+    /// Lowers the estimate to what `round_trip` requires, but not below `allowance`.
+    pub(crate) fn limit(&mut self, round_trip: u64, allowance: u64) {
+        let limit = round_trip.saturating_mul(ROUND_TRIPS).max(allowance);
+        self.estimate = self.estimate.min(limit);
     }
 
     /// Returns the effective election timeout.

@@ -207,8 +207,8 @@ impl Common {
         Body::AppendEntriesReply(AppendEntriesReply {
             stamp,
             promise,
-            is_eligible_to_lead: self.is_eligible_to_lead() && !self.is_apply_stalled,
-            applied: self.log.applied,
+            is_eligible_to_lead: self.is_eligible_to_lead(),
+            is_slow: self.is_slow,
             outcome,
         })
     }

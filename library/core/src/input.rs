@@ -73,14 +73,19 @@ pub enum Input {
     /// Whether the disk has space for new entries. A leader with a full disk rejects proposals and
     /// transfers leadership.
     HasDiskSpace(bool),
-    /// Whether the state machine is stalled. A stalled follower reports that it is not eligible to
-    /// lead, so that the leader does not select it as a successor.
-    ApplyStalled(bool),
+    /// The recent maximum round trip to a quorum that excludes the leader, in nanoseconds, or
+    /// `u64::MAX` if it is unknown. It limits a follower's election timeout.
+    PeerRoundTrip(u64),
+    /// Whether this replica would be a slow leader. Its priority is then ignored, and a leader
+    /// prefers other successors.
+    Slow(bool),
     /// Whether applying is paused by an error. The replica then behaves as with a full disk.
     ApplyPaused(bool),
     /// Transfers leadership to the given voter, or to the most up-to-date voter if none is given.
     /// A follower forwards the request to its leader.
     TransferLeadership(Option<ReplicaId>),
+    /// Transfers leadership to a faster voter, if this replica is the leader.
+    YieldTo(ReplicaId),
 }
 
 /// A command or membership change for the leader to append to the log.

@@ -27,6 +27,8 @@ pub struct Follower {
     pub snapshot_bytes: u64,
     /// Whether the follower lacks entries, and has made no progress for five election timeouts.
     pub is_stalled: bool,
+    /// When the oldest data in flight would arrive at the lowest supported bandwidth.
+    pub transfer_until: u64,
     /// The follower's effective election timeout.
     pub election_timeout: Duration,
 }
@@ -51,6 +53,11 @@ impl Raft {
     /// Returns the effective election timeout, which is at least the configured one.
     pub fn election_timeout(&self) -> Duration {
         Duration::from_nanos(self.common.election_timeout())
+    }
+
+    /// Returns whether this replica is a voter with a running state machine and free disk space.
+    pub fn is_eligible_to_lead(&self) -> bool {
+        self.common.is_eligible_to_lead()
     }
 
     /// Returns the server state.
@@ -150,6 +157,7 @@ impl Raft {
             needs_snapshot: peer.needs_snapshot(&self.common),
             snapshot_bytes: peer.snapshot_bytes.unwrap_or(0),
             is_stalled: peer.is_stalled(&self.common),
+            transfer_until: peer.transfer_until,
             election_timeout: Duration::from_nanos(peer.timeout(&self.common)),
         })
     }
@@ -225,7 +233,7 @@ impl Raft {
                 times.extend([&mut peer.last_contact, &mut peer.lease_until]);
                 times.push(&mut peer.confirmed_at);
                 peer.lost_at = None;
-                peer.estimator = Estimator::default();
+                (peer.estimator, peer.allowance) = Default::default();
                 peer.transfer_until = u64::from(peer.transfer_until > now);
                 // `progress_at` affects only log retention and the behavior of a leader with a
                 // stalled disk. The model checker covers neither case.

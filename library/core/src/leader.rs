@@ -13,7 +13,11 @@ use crate::proposals::Prefix;
 use crate::raft::Common;
 use crate::transfer::Transfer;
 use crate::voter_change::Probe;
-use crate::{Entry, EntryKind, LogId, MemberId, Message, Proposal, StepDown};
+use crate::{Entry, EntryKind, LogId, MemberId, Message, Proposal, StepDown, TransferReason};
+
+/// The number of configured election timeouts after which a lagging disk counts as hung. The leader
+/// then steps down even without a successor, because its unsynced entries accumulate in memory.
+const HUNG_DISK_TIMEOUTS: u64 = 10;
 
 /// Volatile state on leaders (Raft Figure 2).
 #[derive(Clone, Debug, Default, Hash)]
@@ -114,7 +118,7 @@ impl Leader {
                 common.queue_query(from, number, query);
             }
             Body::Transfer(to) if self.progress.contains_key(&from) => {
-                self.transfer_leadership(common, to);
+                self.transfer_leadership(common, to, TransferReason::Requested);
             }
             Body::Query(..) | Body::Transfer(_) => {}
             // Only followers handle these.
@@ -160,6 +164,7 @@ impl Leader {
         }
         let time_since = |time: u64| now.saturating_sub(time);
         let disk_lag_since = self.disk_lag.map_or(now, |lag| lag.since);
+        let disk_lag_max = HUNG_DISK_TIMEOUTS * common.config.timing.election_nanos();
         let progress_at = self.committed_at.max(self.quorum_advanced_at(common));
         let progress_at = progress_at.min(self.successor_waits_since(common));
         if self.has_left(common) {
@@ -168,8 +173,8 @@ impl Leader {
             None
         } else if estimate.is_none() {
             Some(StepDown::NoContact)
-        } else if time_since(disk_lag_since) >= common.config.timing.election_nanos() {
-            Some(StepDown::SlowDisk)
+        } else if time_since(disk_lag_since) >= disk_lag_max {
+            Some(StepDown::HungDisk)
         } else if time_since(progress_at) >= STALL_TIMEOUTS * common.election_timeout() {
             Some(StepDown::NoProgress)
         } else {
@@ -199,6 +204,7 @@ impl Leader {
             self.has_seen_late_entries = true;
             for peer in self.progress.values_mut() {
                 peer.estimator.estimate = peer.estimator.doubled(common.config.timing);
+                peer.allowance = peer.estimator;
             }
         }
     }

@@ -107,7 +107,7 @@ pub enum Body {
 }
 
 /// A request that any replica answers, even one of another cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ping {
     /// The sender's address, to which the reply is sent.
     pub source: String,
@@ -119,6 +119,13 @@ pub struct Ping {
     pub is_caught_up: bool,
     /// The [settings](crate::Membership::settings_hash) of the sender's cluster, if it is the leader.
     pub settings_hash: Option<u64>,
+    /// The time at which the ping was sent, on the sender's monotonic clock.
+    pub sent: u64,
+    /// The sender's latest round trip to the recipient, in nanoseconds.
+    pub round_trip: u64,
+    /// The highest latency that the sender would recently have had as the leader, in nanoseconds,
+    /// or `None` if it is not eligible to lead.
+    pub latency: Option<u64>,
 }
 
 impl Ping {
@@ -182,6 +189,8 @@ pub struct Stamp {
     pub round: u64,
     /// The election timeout that the round trips to the recipient require, in nanoseconds.
     pub estimate: u64,
+    /// The part of `estimate` that large messages on a thin link would explain.
+    pub allowance: u64,
 }
 
 /// The AppendEntries RPC (Raft Figure 2).
@@ -225,11 +234,10 @@ pub struct AppendEntriesReply {
     /// Zero if leases are disabled.
     pub promise: u64,
     /// Whether the follower is eligible to lead: it is a voter, has a state machine that is not
-    /// stalled, and has free disk space.
+    /// paused, and has free disk space.
     pub is_eligible_to_lead: bool,
-    /// The follower's applied index. The algorithm ignores it; the engine uses it to detect that
-    /// the leader's state machine is stalled.
-    pub applied: u64,
+    /// Whether the follower would be a [slow](crate::Input::Slow) leader.
+    pub is_slow: bool,
     /// The result of the request.
     pub outcome: AppendOutcome,
 }
@@ -374,21 +382,21 @@ impl Message {
     pub const OVERHEAD_BYTES: usize = 256;
 
     /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 9;
+    pub const VERSION: u8 = 10;
 }
 
 codec_struct! {
     Message after Self::VERSION { cluster, from, to, process, term, body }
-    Stamp { number, sent, round, estimate }
+    Stamp { number, sent, round, estimate, allowance }
     RequestVote { number, sent, estimate, kind, last }
     RequestVoteReply { number, sent, kind, granted }
     AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
     Heartbeat { stamp, committed }
-    AppendEntriesReply { stamp, promise, is_eligible_to_lead, applied, outcome }
+    AppendEntriesReply { stamp, promise, is_eligible_to_lead, is_slow, outcome }
     InstallSnapshot { number, base, content, offset, data, done }
     InstallSnapshotReply { number, outcome }
     Forward { number, proposal }
-    Ping { source, target, missing, is_caught_up, settings_hash }
+    Ping { source, target, missing, is_caught_up, settings_hash, sent, round_trip, latency }
 }
 
 codec_enum! {

@@ -266,20 +266,34 @@ pub enum VoteRejection {
 #[non_exhaustive]
 pub enum StepDown {
     /// Leadership was transferred to the given replica.
-    Transferred(ReplicaId),
+    Transferred(ReplicaId, TransferReason),
     /// The given replica has a higher term, so an election has taken place without this leader.
     HigherTerm(ReplicaId),
     /// No quorum responded within an election timeout (check-quorum), or within five while a large
     /// message was in transit.
     NoContact,
-    /// The leader's disk lagged behind a quorum of followers for an election timeout.
-    SlowDisk,
+    /// The leader's disk lagged behind a quorum of followers for ten election timeouts.
+    HungDisk,
     /// One of two conditions lasted for five election timeouts. Either nothing was committed and no
     /// quorum accepted new entries, or the leader was not eligible to lead but could not read the
     /// entries that its successor needs.
     NoProgress,
     /// The leader is no longer a voter and has attempted a leadership transfer.
     NotAVoter,
+}
+
+/// The reason why a leader transferred leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TransferReason {
+    /// The application requested the transfer, or is stopping the leader.
+    Requested,
+    /// The successor has a higher priority.
+    Priority,
+    /// The leader is a witness or not a voter, or has a full disk or a paused state machine.
+    Ineligible,
+    /// The successor would have been clearly faster for several seconds.
+    Slow,
 }
 
 /// The reason why a message was ignored.

@@ -45,6 +45,8 @@ pub(crate) struct Progress {
     /// The send time of the most recent request that the follower has replied to.
     pub(crate) confirmed_at: u64,
     pub(crate) estimator: Estimator,
+    /// See [`Stamp::allowance`](crate::message::Stamp::allowance).
+    pub(crate) allowance: Estimator,
     /// When the oldest data in flight would arrive at the lowest supported bandwidth. A follower
     /// acknowledges only whole messages, so it is assumed to make progress until then.
     pub(crate) transfer_until: u64,
@@ -60,6 +62,8 @@ pub(crate) struct Progress {
     pub(crate) progress_at: u64,
     /// Whether the follower is eligible to lead, according to its latest reply.
     pub(crate) is_eligible_to_lead: bool,
+    /// Whether it would be a slow leader, according to the same reply.
+    pub(crate) is_slow: bool,
     /// The latest round of read confirmation that the follower has acknowledged.
     pub(crate) read_round: u64,
     /// The time at which the follower's lease promise expires, on the leader's clock.
@@ -126,6 +130,9 @@ impl Progress {
         if sent > self.confirmed_at {
             self.estimator.raise(now, sent, common.config.timing);
             self.estimator.lower(now, sent, sent - self.confirmed_at);
+            let transfer = self.transfer_until.saturating_sub(now);
+            let explained = self.estimator.estimate.min(transfer);
+            self.allowance.adopt(explained, sent - self.confirmed_at);
             self.confirmed_at = sent;
         }
         self.last_contact = now;

@@ -20,7 +20,7 @@ use crate::timers::Crash;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, ConfigError, IgnoreReason, Input, LogId, MemberId, Message, Now, Outputs, RaftEvent,
-    ReplicaId, Restored, State, Timing,
+    ReplicaId, Restored, State, Timing, TransferReason,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -88,6 +88,8 @@ pub(crate) struct Common {
     pub(crate) leaderless_terms: u32,
     /// The delay to the leader or, on the leader, to a quorum.
     pub(crate) estimator: Estimator,
+    /// See [`Input::PeerRoundTrip`].
+    peer_round_trip: u64,
     /// The reported crash of the last leader, until there is a new one.
     pub(crate) crash: Option<Crash>,
     pub(crate) follower: FollowerState,
@@ -112,8 +114,8 @@ pub(crate) struct Common {
     pub(crate) failed_terms: u64,
     pub(crate) disk: Disk,
     pub(crate) has_disk_space: bool,
-    /// Whether the state machine has stopped making progress.
-    pub(crate) is_apply_stalled: bool,
+    /// See [`Input::Slow`].
+    pub(crate) is_slow: bool,
     pub(crate) is_apply_paused: bool,
     /// The last index of each batch that the state machine is applying. Invariant: increasing, and
     /// above the applied index.
@@ -151,6 +153,7 @@ impl Raft {
             leader: None,
             leaderless_terms: 0,
             estimator: Estimator::default(),
+            peer_round_trip: u64::MAX,
             crash: None,
             follower: FollowerState::default(),
             reads: Reads::default(),
@@ -164,7 +167,7 @@ impl Raft {
             failed_terms: 0,
             disk: Disk::default(),
             has_disk_space: true,
-            is_apply_stalled: false,
+            is_slow: false,
             is_apply_paused: false,
             applying: VecDeque::new(),
             out: Outputs::default(),
@@ -206,13 +209,17 @@ impl Raft {
             Input::Compact(index) => common.compact(index),
             Input::SnapshotStored(base) => self.snapshot_stored(base),
             Input::HasDiskSpace(has_disk_space) => common.has_disk_space = has_disk_space,
-            Input::ApplyStalled(is_stalled) => common.is_apply_stalled = is_stalled,
+            Input::PeerRoundTrip(round_trip) => common.peer_round_trip = round_trip,
+            Input::Slow(is_slow) => common.is_slow = is_slow,
             Input::ApplyPaused(is_paused) => common.is_apply_paused = is_paused,
             Input::Unreachable(peer) => {
                 self.if_leader(|leader, common| leader.handle_unreachable(common, peer));
             }
             Input::Crashed(peer) => self.handle_crash(peer),
             Input::TransferLeadership(to) => self.request_transfer(to),
+            Input::YieldTo(to) => self.if_leader(|leader, common| {
+                leader.transfer_leadership(common, Some(to), TransferReason::Slow);
+            }),
         }
     }
 
@@ -402,7 +409,9 @@ impl Raft {
         self.become_follower(self.common.term, Some(leader));
         if stamp > self.common.follower.last_request {
             let elapsed = nanos(self.common.since_last_contact());
-            self.common.estimator.adopt(stamp.estimate, elapsed);
+            let estimator = &mut self.common.estimator;
+            estimator.adopt(stamp.estimate, elapsed);
+            estimator.limit(self.common.peer_round_trip, stamp.allowance);
         }
         self.common.last_contact = self.common.now.monotonic;
         self.common.leaderless_terms = 0;

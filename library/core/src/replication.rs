@@ -95,6 +95,7 @@ impl Leader {
         progress.update_contact(common, sent);
         progress.read_round = progress.read_round.max(reply.stamp.round);
         progress.is_eligible_to_lead = reply.is_eligible_to_lead;
+        progress.is_slow = reply.is_slow;
         if let Some(Leases { longest, drift }) = common.config.leases {
             // A lease counts from the send time, because the reply may have been delayed.
             let promised_until = sent + reply.promise.min(nanos(longest));
@@ -291,6 +292,7 @@ impl Progress {
             sent: common.now.monotonic,
             round: common.reads.number,
             estimate: self.estimator.estimate,
+            allowance: self.allowance.estimate,
         }
     }
 }

@@ -1,21 +1,20 @@
 //! Leadership transfer (thesis §3.10).
 //!
 //! The leader stops accepting proposals, brings the target's log up to date, and sends TimeoutNow,
-//! which makes the target start an election immediately. A transfer happens on request, when
-//! another voter has a higher priority, or when the leader is not eligible to lead because it has a
-//! full disk, is not a voter, or is a witness. An ineligible replica can be elected if it alone has
-//! the most up-to-date log.
+//! which makes the target start an election immediately. [`TransferReason`] lists the causes. An
+//! ineligible replica can be elected if it alone has the most up-to-date log.
 
 use crate::leader::Leader;
 use crate::message::Body;
 use crate::progress::Progress;
 use crate::raft::{Common, Raft, ServerState};
-use crate::{Member, MemberId, ReplicaId, StepDown};
+use crate::{Member, MemberId, ReplicaId, StepDown, TransferReason};
 
 /// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Transfer {
     to: MemberId,
+    reason: TransferReason,
     /// When the leader aborts the transfer.
     pub(crate) until: u64,
     /// Whether TimeoutNow was sent.
@@ -26,7 +25,9 @@ impl Raft {
     /// Starts a transfer on the leader, and forwards the request to the leader otherwise.
     pub(crate) fn request_transfer(&mut self, to: Option<ReplicaId>) {
         match (&mut self.state, self.common.leader) {
-            (ServerState::Leader(leader), _) => leader.transfer_leadership(&mut self.common, to),
+            (ServerState::Leader(leader), _) => {
+                leader.transfer_leadership(&mut self.common, to, TransferReason::Requested)
+            }
             (_, Some(leader)) => self.common.send(leader, Body::Transfer(to)),
             (_, None) => {}
         }
@@ -36,20 +37,28 @@ impl Raft {
 impl Leader {
     /// Starts a transfer to `to` or, if `to` is `None`, to the most up-to-date voter that is
     /// eligible and in contact. Equally suitable voters are chosen in turn, so that a failed
-    /// transfer is retried with a different voter.
-    pub(crate) fn transfer_leadership(&mut self, common: &mut Common, to: Option<ReplicaId>) {
+    /// transfer is retried with a different voter. The first attempt avoids slow voters.
+    pub(crate) fn transfer_leadership(
+        &mut self,
+        common: &mut Common,
+        to: Option<ReplicaId>,
+        reason: TransferReason,
+    ) {
         let members = common.log.membership();
         let is_possible =
             |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
         let rank = |id: MemberId, peer: &Progress| {
             let is_next = self.last_transferee > Some(id);
             let is_ready = peer.is_eligible_to_lead && peer.is_in_contact(common);
-            (is_ready, peer.match_index, is_next)
+            let is_fast = !peer.is_slow && peer.match_index >= self.last_at_heartbeat;
+            let is_preferred = is_fast && self.last_transferee.is_none();
+            (is_ready, is_preferred, peer.match_index, is_next)
         };
         let voters = self.progress.iter().filter(|(id, _)| is_possible(**id));
         if let Some((&to, peer)) = voters.max_by_key(|(id, peer)| rank(**id, peer)) {
             self.transfer = Some(Transfer {
                 to,
+                reason,
                 until: common.now.monotonic + peer.timeout(common),
                 is_sent: false,
             });
@@ -69,7 +78,7 @@ impl Leader {
         let has_successor =
             peers.any(|(id, peer)| peer.could_take_over(common, *id) && peer.match_index >= last);
         if has_successor {
-            self.transfer_leadership(common, None);
+            self.transfer_leadership(common, None, TransferReason::Ineligible);
         }
     }
 
@@ -96,15 +105,15 @@ impl Leader {
     /// Returns the step-down reason for a message with a higher term from `from`.
     pub(crate) fn higher_term_reason(&self, from: MemberId) -> StepDown {
         match self.transfer {
-            Some(Transfer {
-                to, is_sent: true, ..
-            }) if to == from => StepDown::Transferred(to.replica),
+            Some(transfer) if transfer.is_sent && transfer.to == from => {
+                StepDown::Transferred(from.replica, transfer.reason)
+            }
             _ => StepDown::HigherTerm(from.replica),
         }
     }
 
     /// Starts a transfer to the caught-up voter with the highest priority, if that priority exceeds
-    /// the leader's.
+    /// the leader's and the voter is not slow.
     pub(crate) fn transfer_to_higher_priority(&mut self, common: &mut Common) {
         let now = common.now.monotonic;
         if self.transfer.is_some() || now < self.no_priority_transfer_before {
@@ -114,7 +123,9 @@ impl Leader {
         let own = membership.member(common.config.id.replica);
         let own_priority = own.map_or(0, |member| member.priority);
         let is_ready = |peer: &Progress| {
-            peer.is_eligible_to_lead && peer.has_caught_up(common, self.last_at_heartbeat)
+            peer.is_eligible_to_lead
+                && !peer.is_slow
+                && peer.has_caught_up(common, self.last_at_heartbeat)
         };
         let is_better = |member: &&Member| {
             member.priority > own_priority
@@ -125,7 +136,7 @@ impl Leader {
         if let Some(best) = better.max_by_key(|member| member.priority) {
             let to = Some(best.id);
             self.no_priority_transfer_before = now + common.priority_transfer_interval();
-            self.transfer_leadership(common, to);
+            self.transfer_leadership(common, to, TransferReason::Priority);
         }
     }
 }

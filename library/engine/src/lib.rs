@@ -31,6 +31,7 @@ mod backlog;
 pub mod callback;
 mod config;
 mod engine;
+mod health;
 mod inputs;
 mod log_writer;
 mod machine;

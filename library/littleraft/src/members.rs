@@ -135,7 +135,8 @@ impl MemberChange {
     /// Sets the leadership priority of a member, which defaults to 0.
     ///
     /// The leader transfers leadership to the up-to-date voter with the highest priority, no sooner
-    /// than ten election timeouts after an election.
+    /// than ten election timeouts after an election. A priority takes precedence over distance, but
+    /// is ignored while the member is clearly slower than another voter for any other reason.
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));

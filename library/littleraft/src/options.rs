@@ -11,7 +11,8 @@ use littleraft_engine::{ApplierConfig, EngineConfig};
 #[non_exhaustive]
 pub struct Options {
     /// The timeout of proposals and reads. Defaults to 5 s. On a slow network, it grows by five
-    /// times the increase of the [election timeout](crate::status::Status::election_timeout).
+    /// times the increase of the [election timeout](crate::status::Status::election_timeout), up to
+    /// twice this value.
     pub timeout: Duration,
 
     /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last

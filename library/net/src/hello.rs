@@ -7,7 +7,7 @@ use littleraft_core::message::MessageClass;
 use crate::Reason;
 
 /// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 11;
+pub const WIRE_VERSION: u16 = 12;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";

@@ -263,6 +263,7 @@ fn stamp(u: &mut Unstructured<'_>) -> Result<Stamp> {
         sent: number(u)?,
         round: number(u)?,
         estimate: number(u)?,
+        allowance: number(u)?,
     })
 }
 
@@ -331,6 +332,9 @@ fn ping(u: &mut Unstructured<'_>) -> Result<Ping> {
         missing: list(u, member_id)?,
         is_caught_up: u.arbitrary()?,
         settings_hash: optional(u, number)?,
+        sent: number(u)?,
+        round_trip: number(u)?,
+        latency: optional(u, number)?,
     })
 }
 
@@ -397,7 +401,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             stamp: stamp(u)?,
             promise: number(u)?,
             is_eligible_to_lead: u.arbitrary()?,
-            applied: number(u)?,
+            is_slow: u.arbitrary()?,
             outcome: append_outcome(u)?,
         }),
         4 => Body::InstallSnapshot(chunk(u)?.into()),

@@ -20,16 +20,11 @@ pub struct Envelope {
 
 impl Envelope {
     pub(crate) fn new(mut message: Message) -> Self {
-        if let Body::AppendEntriesReply(reply) = &mut message.body {
-            // The core ignores this field, so clear it to keep otherwise equal states from being
-            // treated as different.
-            reply.applied = 0;
-        }
         // The model chooses which timer fires, so measured delays would only multiply the states.
         match &mut message.body {
             Body::RequestVote(request) => (request.sent, request.estimate) = (u64::MAX, 0),
-            Body::AppendEntries(append) => append.stamp.estimate = 0,
-            Body::Heartbeat(heartbeat) => heartbeat.stamp.estimate = 0,
+            Body::AppendEntries(append) => (append.stamp.estimate, append.stamp.allowance) = (0, 0),
+            Body::Heartbeat(heartbeat) => (heartbeat.stamp.estimate, heartbeat.stamp.allowance) = (0, 0),
             _ => {}
         }
         let sent = timestamp(&mut message.body).map_or(0, std::mem::take);

@@ -164,6 +164,7 @@ pub(super) enum Change {
     Add { id: u64, address: String },
     Replace { old: u64, id: u64, address: String },
     Remove { id: u64 },
+    SetPriority { id: u64, priority: u32 },
 }
 
 fn hash(token: impl AsRef<[u8]>) -> [u8; 32] {
@@ -223,6 +224,7 @@ async fn change_members<M: RawStateMachine>(
         Change::Add { id, address } => MemberChange::new().add(id, address),
         Change::Replace { old, id, address } => MemberChange::new().replace(old, id, address),
         Change::Remove { id } => MemberChange::new().remove(id),
+        Change::SetPriority { id, priority } => MemberChange::new().set_priority(id, priority),
     };
     let change = change.no_wait_for_promotion().timeout(REQUEST_TIMEOUT);
     Ok(Json(replica.change_members(change).await?.members))

@@ -30,6 +30,15 @@ pub enum MemberCommand {
         #[command(flatten)]
         new: AddOptions,
     },
+    /// Set a replica's priority. The healthy voter with the highest priority becomes the leader
+    SetPriority {
+        /// ID of the replica
+        id: u64,
+        /// New priority, which is 0 initially
+        priority: u32,
+        #[command(flatten)]
+        target: Target,
+    },
 }
 
 /// The arguments that describe a new replica.
@@ -49,6 +58,7 @@ impl MemberCommand {
             Self::Add(new) => add(new, None).await,
             Self::Remove { id, target } => remove(target, *id).await,
             Self::Replace { old, new } => add(new, Some(*old)).await,
+ Self::SetPriority { id, priority, target } => set_priority(target, *id, *priority).await,
         }
     }
 }
@@ -89,6 +99,13 @@ async fn remove(target: &Target, id: u64) -> Result<(), Box<dyn Error>> {
     let client = avoid(target.connect().await?, ReplicaId(id)).await;
     let _: Vec<Member> = client.post("/members", &Change::Remove { id }).await?;
     println!("removed replica {id}");
+    Ok(())
+}
+
+async fn set_priority(target: &Target, id: u64, priority: u32) -> Result<(), Box<dyn Error>> {
+    let change = Change::SetPriority { id, priority };
+    let _: Vec<Member> = target.connect().await?.post("/members", &change).await?;
+    println!("set the priority of replica {id} to {priority}");
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! The Prometheus metrics that the server and all apps export.
 
 use littleraft::status::{Campaign, Event, RaftEvent, Repair, Status};
-use prometheus::{IntCounterVec, IntGauge};
+use prometheus::{Gauge, IntCounterVec, IntGauge};
 
 use super::archive::{ARCHIVE_GAUGES, ArchiveGauge};
 use super::registrar::{Registrar, signed};
@@ -9,6 +9,8 @@ use super::registrar::{Registrar, signed};
 /// The metrics of a replica, its archiver and its process.
 pub struct ReplicaMetrics {
     elections: IntCounterVec,
+    election_timeout: Gauge,
+    priority: IntGauge,
     is_healing: IntGauge,
     last_repair: IntGauge,
     /// In the order of [`ARCHIVE_GAUGES`].
@@ -34,6 +36,8 @@ impl ReplicaMetrics {
         let register = |gauge: &ArchiveGauge| to.gauge(gauge.name, gauge.help);
         Self {
             elections,
+            election_timeout: to.add(Gauge::new("little_raft_election_timeout_seconds", "Effective election timeout, which rises on a slow network.")),
+            priority: to.gauge("little_raft_priority", "Leadership priority of this member."),
             is_healing: to.gauge(
                 "little_raft_is_repairing",
                 "1 while this member is being repaired, otherwise 0.",
@@ -63,9 +67,12 @@ impl ReplicaMetrics {
         }
     }
 
-    /// Updates the metrics from the replica's status, because a replica that is stopped for a
-    /// repair emits no events.
+    /// Updates the metrics from the replica's status.
     pub fn set_status(&self, status: &Status) {
+        self.election_timeout.set(status.election_timeout.as_secs_f64());
+        let own = status.members.iter().find(|member| member.id == status.id);
+        self.priority.set(own.map_or(0, |own| own.priority.into()));
+        // A replica that is stopped for a repair emits no events.
         match &status.repair {
             Some(repair) if repair.finished_at.is_none() => self.set_repair(repair),
             _ => self.is_healing.set(0),

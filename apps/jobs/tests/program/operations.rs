@@ -84,6 +84,19 @@ fn leader_and_timing_can_be_changed() {
 }
 
 #[test]
+fn priority_moves_leadership() {
+    let cluster = cluster(2);
+    let _replicas = cluster.serve(&PEER);
+    for id in [1, 2] {
+        eventually(|| admin(&cluster, &format!("member set-priority {id} {id}")));
+        eventually(|| {
+            let status = admin(&cluster, "status")?;
+            containing(status.lines().nth(id).unwrap().into(), "leader")
+        });
+    }
+}
+
+#[test]
 fn administration_requires_a_peer_certificate() {
     let mut cluster = cluster(1);
     cluster.admin_token_file = None;
@@ -275,6 +288,7 @@ fn metrics_cover_requests_disk_events_and_archive() {
         r#"jobs_request_errors_total{code="UNKNOWN_COMMAND",request="other"}"#,
         "jobs_fsync_duration_seconds_count",
         "jobs_disk_available_bytes",
+        "little_raft_election_timeout_seconds",
         r#"little_raft_elections_total{cause="timeout"}"#,
         "little_raft_archive_is_writer",
     ] {

@@ -188,7 +188,7 @@ impl Api {
     }
 
     /// Returns a header with revision 0, as etcd does for membership changes.
-    fn header_of_members(&self) -> Option<littleraft_api::etcdserverpb::ResponseHeader> {
+    pub(super) fn header_of_members(&self) -> Option<littleraft_api::etcdserverpb::ResponseHeader> {
         Some(self.header(0))
     }
 

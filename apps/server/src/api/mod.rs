@@ -16,6 +16,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod members;
+mod priorities;
 mod quota;
 mod random;
 mod range_stream;
@@ -51,6 +52,7 @@ use littleraft_api::etcdserverpb::kv_server::KvServer;
 use littleraft_api::etcdserverpb::lease_server::LeaseServer;
 use littleraft_api::etcdserverpb::maintenance_server::MaintenanceServer;
 use littleraft_api::etcdserverpb::watch_server::WatchServer;
+use littleraft_api::group::priorities_server::PrioritiesServer;
 use littleraft_api::group::timing_server::TimingServer;
 use littleraft_api::group::views_server::ViewsServer;
 use littleraft_api::group::witnesses_server::WitnessesServer;
@@ -149,6 +151,7 @@ impl Api {
             .with(LeaseServer::new(lease::Leases(api())))
             .with(LockServer::new(lock::Locks(api())))
             .with(MaintenanceServer::from_arc(api()))
+            .with(PrioritiesServer::from_arc(api()))
             .with(TimingServer::from_arc(api()))
             .with(ViewsServer::new(views::ViewsService::new(api())))
             .with(WatchServer::new(watch::Watches(api())))

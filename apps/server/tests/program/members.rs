@@ -254,6 +254,23 @@ fn promote_move_leader_and_update_peer_url() {
 }
 
 #[test]
+fn priority_moves_leadership() {
+    let three = Server::three();
+    let all = endpoints(&three.iter().collect::<Vec<_>>());
+    soon(&all, &["put", "key", "x"]);
+    let first = leader(&all);
+    let mut ids = members(&all).into_iter().map(|row| row[0].clone());
+    let id = ids.find(|id| Some(id) != first.as_ref()).unwrap();
+    soon(&all, &["member", "set-priority", &id, "7"]);
+    until("the transfer", || leader(&all).as_ref() == Some(&id));
+    until("the metric", || {
+        let mut pages = three.iter().map(|server| crate::common::http(server.address(), "/metrics"));
+        pages.any(|page| page.contains("\nlittle_raft_priority 7\n"))
+    });
+    rejected(&all, &["member", "set-priority", "77", "1"], "member not found");
+}
+
+#[test]
 fn timing_change_applies_to_all_members() {
     let three = Server::three();
     let all = endpoints(&three.iter().collect::<Vec<_>>());

@@ -47,13 +47,15 @@
 //! cut 1->2 bulk              drops only AppendEntries and forwarded proposals
 //! heal                       restores all links
 //! unreachable 1 2            reports to 1 that messages to 2 may have been lost
+//! peers 2 10ms               reports the round trip from 2 to a quorum without the leader
 //! crashed 1 2                reports to 1 that 2 has probably crashed
 //!
 //! Disks and processes
 //! flushed 1 [first]          completes all pending writes of 1, or only the first
 //! hang 1 | unhang 1          stalls or resumes the disk
 //! accepting 1 no|yes         makes the disk full, or frees space
-//! stalled 1 yes|no           reports that the state machine is stalled, or has resumed
+//! paused 1 yes|no            reports that an error has paused the state machine, or has ended
+//! degraded 1 yes|no          reports whether 1 would be a slow leader
 //! reading 1 fails            makes log reads from storage fail
 //! slow 2                     delays apply reports until `applied 2 first|last`
 //! hold 1                     postpones the next outputs until another input or `drain 1`
@@ -129,7 +131,12 @@ impl World {
             "crashed" => self.step(id(1), Input::Crashed(self.member_id(id(2)))),
             "unreachable" => self.step(id(1), Input::Unreachable(self.member_id(id(2)))),
             "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
-            "stalled" => self.step(id(1), Input::ApplyStalled(words.word(2) == "yes")),
+            "paused" => self.step(id(1), Input::ApplyPaused(words.word(2) == "yes")),
+            "degraded" => self.step(id(1), Input::Slow(words.word(2) == "yes")),
+            "peers" => {
+                let round_trip = time(words.word(2)).as_nanos() as u64;
+                self.step(id(1), Input::PeerRoundTrip(round_trip));
+            }
             "timing" => {
                 let (heartbeat, election) = (time(words.word(2)), time(words.word(3)));
                 let timing = Timing {

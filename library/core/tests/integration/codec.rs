@@ -42,6 +42,7 @@ impl Any {
             sent: self.number(),
             round: self.number(),
             estimate: self.number(),
+            allowance: self.number(),
         }
     }
 
@@ -211,6 +212,9 @@ impl Any {
             missing: self.some(Self::member_id),
             is_caught_up: self.truth(),
             settings_hash: self.maybe(Self::number),
+            sent: self.number(),
+            round_trip: self.number(),
+            latency: self.maybe(Self::number),
         })
     }
 
@@ -271,7 +275,7 @@ impl Any {
                 stamp: self.stamp(),
                 promise: self.number(),
                 is_eligible_to_lead: self.truth(),
-                applied: self.number(),
+                is_slow: self.truth(),
                 outcome: match (self.truth(), self.truth()) {
                     (true, true) => AppendOutcome::Heartbeat,
                     (true, false) => AppendOutcome::Matched(self.number()),
@@ -514,6 +518,7 @@ fn message_encoding_is_stable() {
                 sent: 0x12,
                 round: 0x13,
                 estimate: 0x14,
+                allowance: 0x15,
             },
             prev: LogId::new(4, 1),
             committed: 3,
@@ -524,14 +529,14 @@ fn message_encoding_is_stable() {
         }),
     };
     let expected = [
-        "09".to_owned(),                    // version
-        numbers(&[9]),                      // cluster
-        numbers(&[2, 0xf0, 3, 0xf1]),       // from, to
-        numbers(&[4, 7]),                   // process, term
-        "03".to_owned(),                    // AppendEntries
-        numbers(&[0x11, 0x12, 0x13, 0x14]), // number, sent, round, estimate
-        numbers(&[1, 4, 3, 2]),             // prev: term, index; committed; compact_to
-        "01000000".to_owned(),              // one entry
+        "0a".to_owned(),                          // version
+        numbers(&[9]),                            // cluster
+        numbers(&[2, 0xf0, 3, 0xf1]),             // from, to
+        numbers(&[4, 7]),                         // process, term
+        "03".to_owned(),                          // AppendEntries
+        numbers(&[0x11, 0x12, 0x13, 0x14, 0x15]), // stamp
+        numbers(&[1, 4, 3, 2]),                   // prev: term, index; committed; compact_to
+        "01000000".to_owned(),                    // one entry
         hex(&golden_entry().to_bytes()),
         numbers(&[0]) + "00", // time, acknowledged
     ];

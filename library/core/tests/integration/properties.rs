@@ -424,7 +424,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
             stamp: append.stamp,
             promise: 0,
             is_eligible_to_lead: true,
-            applied: 0,
+            is_slow: false,
             outcome: AppendOutcome::Matched(last),
         }),
         ..message.clone()

@@ -66,7 +66,7 @@ fn answer(raft: &mut Raft, now: Now, request: Message) {
             stamp: append.stamp,
             promise: 0,
             is_eligible_to_lead: true,
-            applied: 0,
+            is_slow: false,
             outcome: AppendOutcome::Rejected {
                 prev: append.prev.index,
                 hint: LogId::default(),
@@ -101,7 +101,7 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
             stamp: Stamp::default(),
             promise: 0,
             is_eligible_to_lead: true,
-            applied: 0,
+            is_slow: false,
             outcome: AppendOutcome::Matched(index),
         });
         let reply = message(2, raft.term(), reply);

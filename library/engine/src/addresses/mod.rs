@@ -32,7 +32,8 @@ use crate::identity::is_same_address;
 /// The interval between two rounds of pings. It starts at the minimum after a change, and doubles
 /// for as long as a member does not respond.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Pings also measure round trips, so they must not stay in phase with a periodic CPU quota.
+const INTERVAL_MAX: Duration = Duration::from_millis(963);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const GUESTS_MAX: usize = 256;
 /// The length above which an address from a peer is ignored.
@@ -165,8 +166,7 @@ impl AddressBook {
             source: source.clone(),
             target: target.to_string(),
             missing: missing.clone(),
-            is_caught_up: false,
-            settings_hash: None,
+            ..Ping::default()
         };
         targets.into_iter().map(|(id, at)| (id, ping(at))).collect()
     }

@@ -166,6 +166,7 @@ fn least_recent_guest_is_evicted() {
             missing: Vec::new(),
             is_caught_up: false,
             settings_hash: None,
+            ..Ping::default()
         };
         network.book("a").handle_ping(id, member_id(id), &ping);
     }

@@ -83,6 +83,9 @@ impl<M: RawStateMachine> Engine<M> {
                 let ping = Ping {
                     is_caught_up: raft.is_caught_up(),
                     settings_hash: leads.then_some(raft.membership().settings_hash),
+                    sent: now.monotonic,
+                    round_trip: self.health.links.ping_sent(now.monotonic, to),
+                    latency: self.health.reported_latency,
                     ..ping
                 };
                 raft.message(to, Body::Ping(Box::new(ping)))
@@ -120,6 +123,7 @@ impl<M: RawStateMachine> Engine<M> {
             }
             return;
         }
+        self.health.links.handle_ping(message.from, ping);
         let found = self
             .addresses
             .handle_ping(now.monotonic, message.from, ping);
@@ -165,9 +169,10 @@ impl<M: RawStateMachine> Engine<M> {
         &mut self,
         now: Now,
         message: &Message,
-        target: &str,
+        ping: &Ping,
         found: &[(MemberId, String)],
     ) {
+        let target = ping.target.as_str();
         if !is_valid_address(target) {
             return;
         }
@@ -190,6 +195,10 @@ impl<M: RawStateMachine> Engine<M> {
             self.rejected(Rejected { by, reason });
         }
         let Some(peer) = peer else { return };
+        let round_trip = self.health.links.handle_pong(now.monotonic, peer, ping);
+        if let Some(time) = round_trip.filter(|_| self.raft.state() == State::Leader) {
+            self.events.add(Event::RoundTrip(peer.replica, time));
+        }
         for (id, address) in found {
             self.addresses.report(now.monotonic, *id, address);
         }
@@ -239,9 +248,7 @@ mod tests {
         Box::new(Ping {
             source: source.into(),
             target: "a".into(),
-            missing: Vec::new(),
-            is_caught_up: false,
-            settings_hash: None,
+            ..Ping::default()
         })
     }
 

@@ -4,7 +4,6 @@ mod addresses;
 mod leader_timers;
 mod setup;
 mod snapshots;
-mod stall;
 mod users;
 
 use std::collections::BTreeMap;
@@ -16,11 +15,11 @@ use littleraft_core::{
 };
 
 use self::leader_timers::LeaderTimers;
-use self::stall::Stall;
 use crate::addresses::AddressBook;
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::error::Rejected;
+use crate::health::Health;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::is_due;
 use crate::log_writer::LogWork;
@@ -74,7 +73,7 @@ pub struct Engine<M: RawStateMachine> {
     applying: u64,
     applied: Applied,
     backlog: Backlog,
-    stall: Stall,
+    pub(crate) health: Health,
     has_digests: bool,
 
     addresses: AddressBook,
@@ -151,12 +150,13 @@ impl<M: RawStateMachine> Engine<M> {
     pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.handle_leader_change(now);
-        self.report_stall(now);
+        self.check_health(now);
         self.proposals
             .send(now, &mut self.raft, &mut self.outputs.ended);
         self.changes.send(now, &mut self.raft, &mut self.numbers);
         self.reads.send(now, &mut self.raft);
         self.pass_on_outputs(now);
+        self.health.observe(now.monotonic, &self.raft);
         self.update_addresses(now);
         self.changes
             .complete_decided(now, &self.raft, &mut self.outputs.ended);
@@ -165,6 +165,16 @@ impl<M: RawStateMachine> Engine<M> {
         self.expire(now);
         self.outputs.events = self.events.take(&self.raft);
         mem::take(&mut self.outputs)
+    }
+
+    /// Evaluates the previous round of pings, just before the next one.
+    fn check_health(&mut self, now: Now) {
+        if !is_due(self.addresses.deadline(), now) {
+            return;
+        }
+        if let Some(event) = self.health.check(now, &mut self.raft) {
+            self.events.add(event);
+        }
     }
 
     /// Forwards the core's outputs, and completes the requests that they resolve.
@@ -197,7 +207,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.apply_between_reads(raft.apply);
         if was_idle {
             self.backlog.start_window(now);
-            self.restart_stall_timer(now);
         }
         for (ticket, index) in raft.reads {
             self.read_answered(ticket, index);
@@ -271,7 +280,6 @@ impl<M: RawStateMachine> Engine<M> {
         let is_idle = applied.index >= self.applying;
         self.backlog.applied(now, entries, remaining, is_idle);
         self.applied = applied;
-        self.restart_stall_timer(now);
         self.compaction.applied(applied.index, applied.bytes);
         self.compaction.free_bytes = applied.free_bytes;
         if let Some(report) = applied.digest_report {
@@ -289,7 +297,7 @@ impl<M: RawStateMachine> Engine<M> {
         let (from, term) = (message.from, message.term);
         let time = match &message.body {
             Body::Ping(ping) => return self.handle_ping(now, &message, ping),
-            Body::Pong(ping, found) => return self.handle_pong(now, &message, &ping.target, found),
+            Body::Pong(ping, found) => return self.handle_pong(now, &message, ping, found),
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
@@ -304,20 +312,12 @@ impl<M: RawStateMachine> Engine<M> {
         if self.raft.is_misdirected(&message) {
             return self.raft.step(now, Input::Message(message));
         }
-        let reply = match &message.body {
-            Body::AppendEntriesReply(reply) => Some(reply.clone()),
-            _ => None,
-        };
-        self.events.inspect_message(now, &self.raft, &message);
         self.raft.step(now, Input::Message(message));
         // Check whether the sender is the leader only after the core has processed the message,
         // because the message itself may have established the sender as leader.
         let is_leaders = (self.raft.leader(), self.raft.term()) == (Some(from), term);
         if let Some(time) = time.filter(|_| is_leaders) {
             self.clock.follow(time);
-        }
-        if let Some(reply) = reply.filter(|_| term == self.raft.term()) {
-            self.transfer_if_stalled(now, from, &reply);
         }
     }
 
@@ -342,7 +342,7 @@ impl<M: RawStateMachine> Engine<M> {
             self.rejected.take_if(|_| leader.is_some());
             let leads = leader == Some(self.raft.config().id);
             self.leader_timers = leads.then(|| self.start_leader_timers(now));
-            self.stall.last_transfer = now.monotonic;
+            self.health.leader_changed(now, &mut self.raft);
             self.proposals.leader_changed();
             self.queries.repeat(now, &mut self.raft);
             self.end_transfers();

@@ -48,7 +48,7 @@ impl<M: RawStateMachine> Engine<M> {
                 ..Applied::default()
             },
             backlog: Backlog::new(raft.last().index),
-            stall: Stall::default(),
+            health: Health::default(),
             has_digests: false,
             addresses: AddressBook::new(raft.config().id),
             others_form_majority: false,

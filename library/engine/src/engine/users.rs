@@ -178,10 +178,14 @@ impl<M: RawStateMachine> Engine<M> {
         default.into_iter().chain(self.deadlines.earliest()).min()
     }
 
-    /// Returns how much longer than usual a failover would take, in nanoseconds.
+    /// Returns how much longer than usual a failover would take, in nanoseconds. A timeout at most
+    /// doubles, so that the client of a partitioned replica can try another one.
     fn extension(&self) -> u64 {
         let increase = self.raft.election_timeout() - self.raft.config().timing.election;
-        (FAILOVER_TIMEOUTS * increase).as_nanos() as u64
+        self.config
+            .timeout
+            .min(FAILOVER_TIMEOUTS * increase)
+            .as_nanos() as u64
     }
 
     /// Fails each expired request with its timeout error.

@@ -37,16 +37,20 @@ pub enum Event {
     DiskFull,
     /// The log can grow again.
     DiskFree,
-    /// This replica is transferring leadership, because its state machine has stalled on entries
-    /// that another voter applied long ago.
-    ApplyStalled {
-        /// The last index that the state machine has applied.
-        applied: u64,
-        /// The time since it last made progress.
-        duration: Duration,
+    /// This leader is transferring leadership, because another voter would have been clearly faster
+    /// for several seconds. The durations are medians over about ten seconds.
+    SlowLeader {
+        /// The round trip to a majority.
+        round_trip: Duration,
+        /// The time until a new entry is durable on this replica.
+        sync_lag: Duration,
+        /// The time until a committed entry is applied on this replica.
+        apply_lag: Duration,
         /// The voter that is to take over.
         successor: ReplicaId,
     },
+    /// The effective election timeout has doubled, and now has the given value.
+    TimeoutDoubled(Duration),
     /// A repair of this replica has started, or has finished if [`Repair::finished_at`] is set.
     Repair(Repair),
     /// An operation failed, but the replica will retry it or can continue without it. The text
@@ -54,8 +58,7 @@ pub enum Event {
     Warning(String),
     /// The latency of one write to the log, including the fsync.
     Synced(Duration),
-    /// The minimum round-trip time from this leader to the given follower, measured over one
-    /// second.
+    /// The round-trip time from this leader to the given follower, measured about once per second.
     RoundTrip(ReplicaId, Duration),
     /// A message of approximately this many bytes is about to be sent to the given replica. It is
     /// dropped if that replica is unreachable.
@@ -166,13 +169,16 @@ impl Observer {
             }
             Event::Stopped(reason) if reason.is_failure() => tracing::error!(%id, "{event}"),
             Event::Stopped(StopReason::Requested) => {}
-            Event::Raft(RaftEvent::SteppedDown(StepDown::Transferred(_) | StepDown::NotAVoter)) => {
+            Event::Raft(RaftEvent::SteppedDown(
+                StepDown::Transferred(..) | StepDown::NotAVoter,
+            )) => {
                 tracing::info!(%id, "{event}");
             }
             Event::Raft(RaftEvent::SteppedDown(_) | RaftEvent::Ignored(..)) => {
                 tracing::warn!(%id, "{event}");
             }
-            Event::ApplyStalled { .. }
+            Event::SlowLeader { .. }
+            | Event::TimeoutDoubled(_)
             | Event::DiskFull
             | Event::FollowerStalled(_)
             | Event::Disconnected(..)

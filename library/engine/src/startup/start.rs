@@ -98,7 +98,7 @@ impl StartingReplica {
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
         let state = Replicated::new(machine, at, sessions, applier.max_sessions);
         let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
-        engine.watch_encoding(applier.is_encoding.clone());
+        engine.health.is_encoding = applier.is_encoding.clone();
         let workers = Workers {
             files: FileWorker::new(reader, snapshots.clone()),
             applier,

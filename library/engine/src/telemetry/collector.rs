@@ -1,21 +1,22 @@
 //! Derives observer events from the inputs and outputs of the Raft core.
 
-use littleraft_core::message::Body;
-use littleraft_core::{Input, Message, Now, Raft, RaftEvent, ReplicaId, State};
+use std::time::Duration;
+
+use littleraft_core::{Input, Raft, RaftEvent, ReplicaId};
 
 use crate::event::Event;
 use crate::telemetry::peer_faults::PeerFaults;
-use crate::telemetry::round_trips::RoundTrips;
 
 /// The undelivered events, and the state needed to derive new ones.
 pub(crate) struct EventCollector {
     events: Vec<Event>,
     peer_faults: PeerFaults,
-    round_trips: RoundTrips,
     /// The followers that were stalled at the last check.
     stalled: Vec<ReplicaId>,
     /// The last membership version that was reported.
     members_version: u64,
+    /// The lowest effective election timeout since an increase was last reported.
+    lowest_timeout: Duration,
 }
 
 impl EventCollector {
@@ -23,9 +24,9 @@ impl EventCollector {
         Self {
             events: Vec::new(),
             peer_faults: PeerFaults::default(),
-            round_trips: RoundTrips::default(),
             stalled: Vec::new(),
             members_version,
+            lowest_timeout: Duration::ZERO,
         }
     }
 
@@ -40,20 +41,6 @@ impl EventCollector {
             Input::HasDiskSpace(false) => Some(Event::DiskFull),
             _ => None,
         });
-    }
-
-    /// Inspects a message before the Raft core processes it.
-    pub(crate) fn inspect_message(&mut self, now: Now, raft: &Raft, message: &Message) {
-        let Body::AppendEntriesReply(reply) = &message.body else {
-            return;
-        };
-        let from = message.from.replica;
-        let is_member = raft.membership().member(from).is_some();
-        if raft.state() == State::Leader && is_member {
-            let shortest = self.round_trips.add(now.monotonic, from, reply.stamp.sent);
-            let event = shortest.map(|time| Event::RoundTrip(from, time));
-            self.events.extend(event);
-        }
     }
 
     /// Records an event from the Raft core.
@@ -78,6 +65,17 @@ impl EventCollector {
         let new = stalled.iter().filter(|id| !self.stalled.contains(id));
         self.events.extend(new.copied().map(Event::FollowerStalled));
         self.stalled = stalled;
+        self.inspect_timeout(raft);
         std::mem::take(&mut self.events)
+    }
+
+    /// Reports a timeout that has doubled, except for the backoff between elections.
+    fn inspect_timeout(&mut self, raft: &Raft) {
+        let (configured, timeout) = (raft.config().timing.election, raft.election_timeout());
+        self.lowest_timeout = self.lowest_timeout.clamp(configured, timeout);
+        if timeout >= 2 * self.lowest_timeout && raft.leader().is_some() {
+            self.lowest_timeout = timeout;
+            self.events.push(Event::TimeoutDoubled(timeout));
+        }
     }
 }

@@ -2,4 +2,3 @@
 
 pub(crate) mod collector;
 pub(crate) mod peer_faults;
-pub(crate) mod round_trips;

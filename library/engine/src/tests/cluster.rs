@@ -61,6 +61,10 @@ pub(super) struct Cluster<M: RawStateMachine = Journal> {
     pub(super) settings: Settings<M>,
     pub(super) elapsed: Duration,
     is_dropped: Box<dyn Fn(&Message) -> bool>,
+    /// The additional latency of a message.
+    pub(super) delay: Box<dyn FnMut(&Message) -> Duration>,
+    /// The arrival time and the address of each delayed message.
+    in_transit: Vec<(Duration, String, Box<Message>)>,
 }
 
 impl Cluster {
@@ -78,6 +82,8 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
             settings: Settings::default(),
             elapsed: Duration::ZERO,
             is_dropped: Box::new(|_| false),
+            delay: Box::new(|_| Duration::ZERO),
+            in_transit: Vec::new(),
         };
         adjust(&mut cluster.settings);
         (0..count).for_each(|_| _ = cluster.add_node());
@@ -180,7 +186,7 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
     }
 
     /// Returns the running leader with the highest term.
-    fn find_leader(&self) -> Option<usize> {
+    pub(super) fn find_leader(&self) -> Option<usize> {
         let running = (0..self.nodes.len()).filter(|node| self.nodes[*node].is_running());
         running
             .filter(|node| self.nodes[*node].raft().state() == State::Leader)
@@ -216,6 +222,14 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
             let now = self.now();
             let sent = Vec::from_iter(self.nodes.iter_mut().flat_map(|node| node.tick(now)));
             for (address, message) in sent.into_iter().filter(|it| !(self.is_dropped)(&it.1)) {
+                let arrival = self.elapsed + (self.delay)(&message);
+                self.in_transit.push((arrival, address, message));
+            }
+            self.in_transit.sort_by_key(|(arrival, ..)| *arrival);
+            let due = self
+                .in_transit
+                .partition_point(|(arrival, ..)| *arrival <= self.elapsed);
+            for (_, address, message) in self.in_transit.drain(..due) {
                 let mut running = self.nodes.iter_mut().filter(|node| node.is_running());
                 if let Some(node) = running.find(|node| node.address == address) {
                     node.inbox.push(EngineInput::message(message));

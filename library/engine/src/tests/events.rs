@@ -24,7 +24,7 @@ fn election_events_report_their_causes() {
     let (mut cluster, first, _) = Cluster::start();
     cluster.transfer(first, None).unwrap();
     let second = cluster.leader();
-    let step_down = StepDown::Transferred(id(second));
+    let step_down = StepDown::Transferred(id(second), littleraft_core::TransferReason::Requested);
     await_raft_event(&mut cluster, first, RaftEvent::SteppedDown(step_down));
     let campaign = Campaign::Transfer(id(first));
     await_raft_event(&mut cluster, second, RaftEvent::ElectionStarted(campaign));

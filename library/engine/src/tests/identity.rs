@@ -121,6 +121,7 @@ fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: Option<u64>) -> bool
         missing: Vec::new(),
         is_caught_up: true,
         settings_hash,
+        ..Ping::default()
     };
     let (storage, settings) = (
         MemoryStorage::new(),

@@ -29,6 +29,7 @@ mod backpressure;
 mod cluster;
 mod digests;
 mod events;
+mod health;
 mod identity;
 mod journal;
 mod member_changes;
@@ -39,7 +40,6 @@ mod requests;
 mod sessions;
 mod slow_network;
 mod snapshots;
-mod stall;
 mod stores;
 mod timers;
 mod transfers;
@@ -429,7 +429,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
         },
         promise: 0,
         is_eligible_to_lead: true,
-        applied: 0,
+        is_slow: false,
         outcome,
     });
     engine.step(now, EngineInput::message(from_2(engine, reply).into()));

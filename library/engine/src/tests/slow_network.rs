@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn raised_election_timeout_extends_only_default_deadlines() {
+fn raised_election_timeout_at_most_doubles_default_deadlines() {
     let mut engine = engine(Duration::from_secs(1));
     let requests = [Some(EngineConfig::default().timeout), None].map(|timeout| {
         let (answer, pending) = Responder::new();
@@ -14,7 +14,7 @@ fn raised_election_timeout_extends_only_default_deadlines() {
     });
     let mut message = heartbeat();
     if let Body::AppendEntries(append) = &mut message.body {
-        append.stamp.estimate = 2_000_000_000;
+        append.stamp.estimate = 9_000_000_000;
     }
     engine.step(START, EngineInput::message(message.into()));
     for (seconds, have_expired) in [(4, [false, false]), (9, [true, false]), (10, [true, true])] {

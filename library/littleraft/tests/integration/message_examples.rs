@@ -22,6 +22,7 @@ const STAMP: Stamp = Stamp {
     sent: 12,
     round: 13,
     estimate: 14,
+    allowance: 17,
 };
 const TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(15),
@@ -162,7 +163,7 @@ fn replication() -> Vec<Body> {
             stamp: STAMP,
             promise: 59,
             is_eligible_to_lead: true,
-            applied: 60,
+            is_slow: false,
             outcome,
         })
     });
@@ -280,6 +281,9 @@ fn joining() -> Vec<Body> {
         missing: vec![MemberId::new(ID, 111)],
         is_caught_up: true,
         settings_hash: Some(112),
+        sent: 119,
+        round_trip: 120,
+        latency: Some(121),
     });
     let request = JoinRequest {
         address: "eight:7008".into(),

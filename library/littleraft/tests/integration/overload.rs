@@ -166,7 +166,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     let replicas = [1, 2, 3].map(|id| {
         let reports = reports.clone();
         let observer = move |event: &Event| {
-            if let Event::ApplyStalled { successor, .. } = event {
+            if let Event::SlowLeader { successor, .. } = event {
                 let report = (id, *successor, event.to_string());
                 reports
                     .lock()
@@ -191,10 +191,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         report
     });
     assert!(id == 1 && successor.0 != 1, "{id} to {successor}");
-    assert!(
-        text.contains("state machine has made no progress"),
-        "{text}"
-    );
+    assert!(text.contains("apply lag"), "{text}");
     let has_other_leader =
         replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
     outcome(has_other_leader).expect("replica should be running");

@@ -14,6 +14,8 @@ const REACHED: &[&str] = &[
     "lease reads enabled",
     "large command committed on slow links",
     "failover on slow links",
+    "slow leader replaced",
+    "equally slow members kept their leader",
     "leader can send only small messages",
     "other partition committed during membership change",
     "read on a deposed leader in joint membership",

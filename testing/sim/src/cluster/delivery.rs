@@ -50,6 +50,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 environment.delay_max
             };
             let mut after = environment.some(&mut self.random, 20 * MICRO, most);
+            let degradation = |id| self.hosts.get(&id)?.degradation;
+            if let Some(degradation) = degradation(from).or(degradation(to)) {
+                after += degradation.message_delay(&mut self.random);
+            }
             if !self.injects_faults {
                 // A fault-free link preserves message order.
                 let last = self.arrivals.entry((from, to)).or_default();

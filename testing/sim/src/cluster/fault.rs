@@ -49,10 +49,12 @@ pub(super) enum Fault {
     Join,
     /// The links have a high latency, a low bandwidth and a queue.
     SlowLinks,
+    /// The leader or all members have slow links, disks or processors, at the end of the run.
+    Degraded,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 32] = [
+    pub(super) const ALL: [Self; 33] = [
         Self::Loss,
         Self::Kill,
         Self::PowerCut,
@@ -85,6 +87,7 @@ impl Fault {
         Self::Move,
         Self::Join,
         Self::SlowLinks,
+        Self::Degraded,
     ];
 
     /// Returns the name on the command line, for example `power-cut`.
@@ -108,6 +111,7 @@ impl Fault {
                 | Self::OlderCopy
                 | Self::WipedMajority
                 | Self::SlowLinks
+                | Self::Degraded
                 | Self::InitialState
         )
     }
@@ -153,6 +157,7 @@ impl Fault {
             Self::Move => "fault: address change",
             Self::Join => "fault: new replica joins",
             Self::SlowLinks => "fault: slow links",
+            Self::Degraded => "fault: degraded members",
             Self::LateRead => "fault: entries overwritten during a log read",
             Self::WipedMajority => "fault: wiped majority",
         }

@@ -11,6 +11,7 @@ use littleraft_node::{MemberFileWriter, Mode};
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;
+use super::degradation::Degradation;
 use super::disk::SimDisk;
 use super::node::AnyNode;
 use super::repair::Repair;
@@ -50,6 +51,7 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     pub(super) was_slow_in: Option<u64>,
     /// Whether messages to it are delayed.
     pub(super) is_far: bool,
+    pub(super) degradation: Option<Degradation>,
     pub(super) stall: Stall,
     pub(super) is_gone: bool,
     /// The arrival time of the last message.
@@ -132,6 +134,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             is_slow: false,
             was_slow_in: None,
             is_far: false,
+            degradation: None,
             stall: Stall::default(),
             is_gone: false,
             received_at: 0,

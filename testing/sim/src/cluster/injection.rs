@@ -146,6 +146,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             | Fault::TornChange
             | Fault::OlderCopy
             | Fault::WipedMajority
+            | Fault::Degraded
             | Fault::Loss => {}
         }
     }

@@ -76,8 +76,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             (Part::Sender, pause),
         ] {
             if running.has_work(part) && host.busy.insert(part) {
+                let delay = host.degradation.map_or(0, |degradation| {
+                    degradation.work_delay(part, self.now, &mut self.random)
+                });
                 todo.push((
-                    environment.some(&mut self.random, MICRO, most),
+                    delay + environment.some(&mut self.random, MICRO, most),
                     SimEvent::Run {
                         id,
                         start: host.start,

@@ -7,7 +7,7 @@ use littleraft_api::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     MoveLeaderRequest,
 };
-use littleraft_api::group::{AddWitnessRequest, SetTimingRequest};
+use littleraft_api::group::{AddWitnessRequest, SetPriorityRequest, SetTimingRequest};
 
 use super::ClientError;
 use crate::times::seconds;
@@ -24,6 +24,8 @@ pub enum MemberCommand {
     Update(UpdateArgs),
     /// Promote an up-to-date learner to voter.
     Promote(IdArgs),
+    /// Set a member's priority. The healthy voter with the highest priority becomes the leader.
+    SetPriority(PriorityArgs),
     /// List the members.
     List,
 }
@@ -35,6 +37,7 @@ impl MemberCommand {
             Self::Add(args) => format!("{} {}", args.name, args.peer_urls.join(",")),
             Self::Update(args) => format!("{} {}", args.id, args.peer_urls.join(",")),
             Self::Remove(args) | Self::Promote(args) => args.id.clone(),
+            Self::SetPriority(args) => format!("{} {}", args.id, args.priority),
             Self::List => String::new(),
         }
     }
@@ -123,6 +126,21 @@ impl UpdateArgs {
             id: id(&self.id)?,
             peer_ur_ls: self.peer_urls.clone(),
         })
+    }
+}
+
+/// The arguments of `member set-priority`.
+#[derive(Args, Clone, Debug)]
+pub struct PriorityArgs {
+    /// Member ID in hexadecimal, as printed by `member list`.
+    pub id: String,
+    /// New priority, which is 0 initially.
+    pub priority: u32,
+}
+
+impl PriorityArgs {
+    pub fn request(&self) -> Result<SetPriorityRequest, ClientError> {
+        Ok(SetPriorityRequest { id: id(&self.id)?, priority: self.priority })
     }
 }
 

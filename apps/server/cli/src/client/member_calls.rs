@@ -4,6 +4,7 @@ use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusResponse};
 use littleraft_api::group::GetTimingRequest;
+use littleraft_api::group::priorities_client::PrioritiesClient;
 use littleraft_api::group::timing_client::TimingClient;
 use littleraft_api::group::witnesses_client::WitnessesClient;
 use tonic::Response;
@@ -44,6 +45,11 @@ async fn change(
                 ClusterClient.member_promote(request)
             )?;
             printer.member_changed(args.id()?, "promoted in", &answer.header, &answer.members)
+        }
+        MemberCommand::SetPriority(args) => {
+            let request = args.request()?;
+            let answer = send_request!(endpoints, Kind::Write, PrioritiesClient.set(request))?;
+            printer.member_changed(request.id, "updated in", &answer.header, &answer.members)
         }
         MemberCommand::Update(args) => {
             let request = args.request()?;

@@ -88,10 +88,11 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
                 sent,
                 round: 0,
                 estimate: 0,
+                allowance: 0,
             },
             promise: 0,
             is_eligible_to_lead: true,
-            applied: 0,
+            is_slow: false,
             outcome: AppendOutcome::Rejected {
                 prev: 1,
                 hint: LogId::default(),

@@ -218,7 +218,7 @@ impl Replica {
             },
             promise,
             is_eligible_to_lead: true,
-            applied: 0,
+            is_slow: false,
             outcome: AppendOutcome::Matched(self.raft.last().index),
         };
         self.receive(from(id, Body::AppendEntriesReply(reply)));

@@ -2,7 +2,7 @@
 
 use littleraft::cluster::{Member, Role};
 use littleraft::status::{
-    Campaign, Event, IgnoreReason, RaftEvent, State, StepDown, VoteRejection,
+    Campaign, Event, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,
 };
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
@@ -25,13 +25,16 @@ pub fn sentence(event: &Event) -> String {
                 .to_owned()
         }
         Event::DiskFree => "的日志又可以增长了".to_owned(),
-        Event::ApplyStalled {
-            applied,
-            duration,
+        Event::SlowLeader {
+            round_trip,
+            sync_lag,
+            apply_lag,
             successor,
         } => format!(
-            "的状态机在索引 {applied} 之后已停滞 {duration:.1?}，正在把领导权移交给 {successor}"
+            "较慢，正在把领导权移交给 {successor}：到多数副本的往返时间 {round_trip:.1?}，\
+             刷盘延迟 {sync_lag:.1?}，应用延迟 {apply_lag:.1?}"
         ),
+        Event::TimeoutDoubled(timeout) => format!("因回应缓慢，把选举超时提高到了 {timeout:.1?}"),
         Event::Synced(time) => format!("用了 {time:.1?} 才把日志刷盘"),
         other => other.to_string(),
     }
@@ -101,10 +104,17 @@ fn rejected(reason: VoteRejection) -> String {
 
 fn stepped_down(reason: StepDown) -> String {
     match reason {
-        StepDown::Transferred(to) => return format!("应要求由 {to} 接任"),
+        StepDown::Transferred(to, reason) => {
+            return match reason {
+                TransferReason::Priority => format!("由优先级更高的 {to} 接任"),
+                TransferReason::Ineligible => format!("它不具备领导资格，由 {to} 接任"),
+                TransferReason::Slow => format!("由更快的 {to} 接任"),
+                _ => format!("应要求由 {to} 接任"),
+            };
+        }
         StepDown::HigherTerm(by) => return format!("据 {by} 说，有过一次它没有参加的选举"),
         StepDown::NoContact => "在一个选举超时内，没有得到多数副本的回应",
-        StepDown::SlowDisk => "它的磁盘比多数副本的慢了一个选举超时",
+        StepDown::HungDisk => "它的磁盘比多数副本的慢了十个选举超时",
         StepDown::NoProgress => "在五个选举超时内，它既不能提交，也不能移交",
         StepDown::NotAVoter => "它不再有投票权",
         other => return format!("{other:?}"),

@@ -26,6 +26,7 @@ pub fn page_event(time: impl FnOnce() -> f64, event: &Event) -> Option<PageEvent
         is_cause: matches!(
             event,
             Event::Raft(RaftEvent::ElectionStarted(_) | RaftEvent::SteppedDown(_))
+                | Event::SlowLeader { .. }
         ),
         text: without_error_text(event).unwrap_or_else(|| Text {
             en: event.to_string(),
@@ -91,7 +92,9 @@ fn kind(event: &Event) -> Option<Kind> {
         Event::Repair(repair) if repair.finished_at.is_none() => Kind::Trouble,
         Event::DiskFree | Event::Repair(_) => Kind::Data,
         Event::Synced(time) if *time >= SLOW_FLUSH => Kind::Trouble,
-        Event::ApplyStalled { .. } | Event::FollowerStalled(_) => Kind::Trouble,
+        Event::SlowLeader { .. } | Event::TimeoutDoubled(_) | Event::FollowerStalled(_) => {
+            Kind::Trouble
+        }
         Event::Raft(_) | Event::DiskFull | Event::Warning(_) => Kind::Trouble,
         Event::Stopped(reason) if reason.is_failure() => Kind::Trouble,
         Event::Stopped(_) => Kind::Remark,

@@ -3,7 +3,7 @@ use std::time::SystemTime;
 
 use littleraft::cluster::{Member, Membership, Replacement, ReplicaId, Role};
 use littleraft::raw::LogId;
-use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, VoteRejection};
+use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReason, VoteRejection};
 
 use super::*;
 
@@ -32,10 +32,13 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         VoteRejection::Voted(ReplicaId(3)),
     ];
     let step_downs = [
-        StepDown::Transferred(OTHER),
+        StepDown::Transferred(OTHER, TransferReason::Requested),
+        StepDown::Transferred(OTHER, TransferReason::Priority),
+        StepDown::Transferred(OTHER, TransferReason::Ineligible),
+        StepDown::Transferred(OTHER, TransferReason::Slow),
         StepDown::HigherTerm(OTHER),
         StepDown::NoContact,
-        StepDown::SlowDisk,
+        StepDown::HungDisk,
         StepDown::NoProgress,
         StepDown::NotAVoter,
     ];
@@ -90,9 +93,11 @@ fn all_events() -> Vec<Event> {
         Event::SnapshotReceived(OTHER, AT),
         Event::DiskFull,
         Event::DiskFree,
-        Event::ApplyStalled {
-            applied: 104,
-            duration: TIME,
+        Event::TimeoutDoubled(TIME),
+        Event::SlowLeader {
+            round_trip: TIME,
+            sync_lag: TIME,
+            apply_lag: TIME,
             successor: OTHER,
         },
         Event::Warning("secret".into()),

@@ -74,6 +74,7 @@ impl Leader {
             needs_snapshot: self.needs,
             snapshot_bytes: 0,
             is_stalled: false,
+            transfer_until: 0,
             election_timeout: std::time::Duration::from_nanos(ELECTION),
         };
         let all = self.sender.run(self.now, ELECTION, [follower].into_iter());

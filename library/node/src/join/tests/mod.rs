@@ -459,6 +459,7 @@ fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
         missing: Vec::new(),
         is_caught_up: true,
         settings_hash: None,
+        ..Ping::default()
     };
     let rejection = reply(CLUSTER, JoinOutcome::Rejected(JoinRejection::NoLeader));
     let ping = Message {
