@@ -12,7 +12,7 @@ pub(crate) struct Disk {
     last_write: u64,
     /// All writes up to this number are durable.
     flushed: u64,
-    /// The number of the write that persists the current term, vote and snapshot metadata. This
+    /// The number of the write that persists the current term, vote and installed snapshot. This
     /// write may not have been issued yet.
     pub(crate) hard_state_write: u64,
     /// New snapshot metadata to include in the next write.
@@ -23,7 +23,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Schedules a write because the term, the vote or the snapshot metadata has changed.
+    /// Schedules a write because the term, the vote or the installed snapshot has changed.
     pub(crate) fn save_hard_state(&mut self) {
         self.hard_state_write = self.last_write + 1;
     }
@@ -35,7 +35,8 @@ impl Disk {
 
 impl Common {
     pub(crate) fn is_write_due(&self) -> bool {
-        self.disk.hard_state_write > self.disk.last_write || self.log.has_unwritten()
+        let disk = &self.disk;
+        disk.hard_state_write > disk.last_write || disk.base.is_some() || self.log.has_unwritten()
     }
 
     pub(crate) fn next_write(&mut self) -> Write {
@@ -76,6 +77,5 @@ impl Common {
     pub(crate) fn begin_log_after(&mut self, base: SnapshotMeta) {
         self.log.begin_after(&base);
         self.disk.base = Some(Box::new(base));
-        self.disk.save_hard_state();
     }
 }

@@ -47,7 +47,7 @@ impl Common {
     }
 
     // ANCHOR: send_once_durable
-    /// Sends a message as soon as the current term, vote and snapshot metadata are durable.
+    /// Sends a message as soon as the current term, vote and installed snapshot are durable.
     ///
     /// Only the latest message of each kind is kept per peer, so that the queue stays bounded while
     /// the disk is stalled.

@@ -80,13 +80,15 @@ impl Common {
         // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verified = self.follower.verified.max(index);
         self.begin_log_after(base.clone());
+        self.disk.save_hard_state();
         if !self.config.witness {
             self.applying.push_back(index);
             self.out.install = Some(base);
         }
     }
 
-    /// Discards the entries up to `index`, which a local snapshot covers.
+    /// Discards the entries up to `index`, which a local snapshot covers. Replies do not wait for
+    /// this write, because applied entries are already durable.
     pub(crate) fn compact(&mut self, index: u64) {
         if index > self.log.base().index && index <= self.log.applied {
             self.begin_log_after(self.log.base_at(index));
