@@ -72,7 +72,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
-        self.data_loss.is_none() && is_settled && all_agree
+        // A witness cannot supply an imported state, so another full replica must have received it.
+        let has_state = |other: &u64| {
+            *other != id
+                && self.may_lead(*other)
+                && self.hosts[other].durable.look().last().index > 0
+        };
+        self.data_loss.is_none() && is_settled && all_agree && members.iter().any(has_state)
     }
 
     /// Returns whether no membership change is in progress, and no timed-out change can still take
