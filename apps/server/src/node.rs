@@ -249,8 +249,8 @@ impl Node {
         changed.map_err(members_error_status)
     }
 
-    /// A change of voters takes up to six round trips. Like other timeouts, this one at most doubles
-    /// on a slow network.
+    /// A change of voters takes up to six round trips. Like other timeouts, this one at most
+    /// doubles on a slow network.
     fn change_timeout(&self) -> Duration {
         let status = self.status();
         let configured = CHANGE_TIMEOUT.max(3 * status.timing.election);

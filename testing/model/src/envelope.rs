@@ -24,7 +24,9 @@ impl Envelope {
         match &mut message.body {
             Body::RequestVote(request) => (request.sent, request.estimate) = (u64::MAX, 0),
             Body::AppendEntries(append) => (append.stamp.estimate, append.stamp.allowance) = (0, 0),
-            Body::Heartbeat(heartbeat) => (heartbeat.stamp.estimate, heartbeat.stamp.allowance) = (0, 0),
+            Body::Heartbeat(heartbeat) => {
+                (heartbeat.stamp.estimate, heartbeat.stamp.allowance) = (0, 0)
+            }
             _ => {}
         }
         let sent = timestamp(&mut message.body).map_or(0, std::mem::take);

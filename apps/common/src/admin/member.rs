@@ -58,7 +58,11 @@ impl MemberCommand {
             Self::Add(new) => add(new, None).await,
             Self::Remove { id, target } => remove(target, *id).await,
             Self::Replace { old, new } => add(new, Some(*old)).await,
- Self::SetPriority { id, priority, target } => set_priority(target, *id, *priority).await,
+            Self::SetPriority {
+                id,
+                priority,
+                target,
+            } => set_priority(target, *id, *priority).await,
         }
     }
 }

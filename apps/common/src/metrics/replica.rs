@@ -36,8 +36,14 @@ impl ReplicaMetrics {
         let register = |gauge: &ArchiveGauge| to.gauge(gauge.name, gauge.help);
         Self {
             elections,
-            election_timeout: to.add(Gauge::new("little_raft_election_timeout_seconds", "Effective election timeout, which rises on a slow network.")),
-            priority: to.gauge("little_raft_priority", "Leadership priority of this member."),
+            election_timeout: to.add(Gauge::new(
+                "little_raft_election_timeout_seconds",
+                "Effective election timeout, which rises on a slow network.",
+            )),
+            priority: to.gauge(
+                "little_raft_priority",
+                "Leadership priority of this member.",
+            ),
             is_healing: to.gauge(
                 "little_raft_is_repairing",
                 "1 while this member is being repaired, otherwise 0.",
@@ -69,7 +75,8 @@ impl ReplicaMetrics {
 
     /// Updates the metrics from the replica's status.
     pub fn set_status(&self, status: &Status) {
-        self.election_timeout.set(status.election_timeout.as_secs_f64());
+        self.election_timeout
+            .set(status.election_timeout.as_secs_f64());
         let own = status.members.iter().find(|member| member.id == status.id);
         self.priority.set(own.map_or(0, |own| own.priority.into()));
         // A replica that is stopped for a repair emits no events.

@@ -264,10 +264,16 @@ fn priority_moves_leadership() {
     soon(&all, &["member", "set-priority", &id, "7"]);
     until("the transfer", || leader(&all).as_ref() == Some(&id));
     until("the metric", || {
-        let mut pages = three.iter().map(|server| crate::common::http(server.address(), "/metrics"));
+        let mut pages = three
+            .iter()
+            .map(|server| crate::common::http(server.address(), "/metrics"));
         pages.any(|page| page.contains("\nlittle_raft_priority 7\n"))
     });
-    rejected(&all, &["member", "set-priority", "77", "1"], "member not found");
+    rejected(
+        &all,
+        &["member", "set-priority", "77", "1"],
+        "member not found",
+    );
 }
 
 #[test]

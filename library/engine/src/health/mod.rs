@@ -103,11 +103,9 @@ impl Health {
         if mem::replace(&mut self.members_version, version) != version {
             self.no_transfer_before = now.monotonic + TRANSFER_INTERVAL;
         }
-        // A follower is judged by its maximum, so that leadership does not return to an erratic one.
-        let (leads, median) = (
-            raft.state() == State::Leader,
-            self.latency(raft, Samples::median),
-        );
+        let leads = raft.state() == State::Leader;
+        let median = self.latency(raft, Samples::median);
+        // A follower is judged by its maximum, so that leadership avoids an erratic one.
         let faster = self.faster_voter(raft, if leads { median } else { highest });
         self.committed = raft.committed();
         raft.step(now, Input::Slow(faster.is_some() || backoff.is_some()));

@@ -140,7 +140,10 @@ pub struct PriorityArgs {
 
 impl PriorityArgs {
     pub fn request(&self) -> Result<SetPriorityRequest, ClientError> {
-        Ok(SetPriorityRequest { id: id(&self.id)?, priority: self.priority })
+        Ok(SetPriorityRequest {
+            id: id(&self.id)?,
+            priority: self.priority,
+        })
     }
 }
 
