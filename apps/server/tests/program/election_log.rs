@@ -44,7 +44,7 @@ fn logs_explain_election_caused_by_slow_sync() {
     }
 }
 
-/// Returns whether the former leader `slow` has blamed its disk, and its successor has logged why
+/// Returns whether the former leader `slow` has reported its lag, and its successor has logged why
 /// it started an election.
 fn is_explained(servers: &[Server], slow: usize) -> bool {
     // After a read, a server has caught up with the new leader.
@@ -53,9 +53,9 @@ fn is_explained(servers: &[Server], slow: usize) -> bool {
     }
     let mut others = (1..3).map(|offset| servers[(slow + offset) % 3].logged());
     let log = servers[slow].logged();
-    log.contains("stepped down: the local disk lags a majority")
+    log.contains("because this replica is slow")
         && others.any(|log| {
-            let election = log.split_once("started an election: no message from leader ");
+            let election = log.split_once("started an election: leadership transfer from ");
             election.is_some_and(|(_, later)| later.contains("became leader in term "))
         })
 }
