@@ -72,13 +72,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
-        // A witness cannot supply an imported state, so another full replica must have received it.
-        let has_state = |other: &u64| {
-            *other != id
-                && self.may_lead(*other)
-                && self.hosts[other].durable.look().last().index > 0
-        };
-        self.data_loss.is_none() && is_settled && all_agree && members.iter().any(has_state)
+        self.data_loss.is_none() && is_settled && all_agree && self.has_other_state(id)
+    }
+
+    /// Returns whether another full replica has received the initial state, which a witness cannot
+    /// supply.
+    fn has_other_state(&self, id: u64) -> bool {
+        let has_log = |other: u64| self.hosts[&other].durable.look().last().index > 0;
+        let mut members = self.members().into_iter();
+        members.any(|other| other != id && self.may_lead(other) && has_log(other))
     }
 
     /// Returns whether no membership change is in progress, and no timed-out change can still take
@@ -174,7 +176,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let is_calm = self.data_loss.is_none() && self.is_unchanging();
         // The member finds its peers through the member file, which must be up to date.
         let knows_peers = self.recorded_members(id) == Some(&self.checks.members().members);
-        if !is_spared || !is_calm || !knows_peers {
+        if !is_spared || !is_calm || !knows_peers || !self.has_other_state(id) {
             return;
         }
         self.log_event(format!("{id} loses its state"));
