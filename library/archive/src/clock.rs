@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use littleraft_core::codec_struct;
+use minicbor::{Decode, Encode};
 
 use crate::time::{nanos, system_time};
 
@@ -17,13 +17,13 @@ const STEP: u64 = 1_000_000_000;
 const SETTLED: u64 = STEP / 10;
 
 /// A simultaneous reading of both clocks, in nanoseconds since the Unix epoch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct ClockSample {
+    #[n(0)]
     pub cluster: u64,
+    #[n(1)]
     pub wall: u64,
 }
-
-codec_struct! { ClockSample { cluster, wall } }
 
 impl ClockSample {
     /// Reads both clocks, and retries if the thread was preempted between the two readings.

@@ -5,7 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use chrono::NaiveDateTime;
-use littleraft_core::{Codec, codec_struct};
+use littleraft_core::Codec;
+use minicbor::{Decode, Encode};
 use ring::digest::{SHA256, digest};
 
 use crate::clock::ClockSample;
@@ -18,15 +19,18 @@ const TIME: &str = "%FT%H%M%S%.9fZ";
 
 /// The id of a timeline. A timeline contains everything that one cluster has archived. The id is
 /// random, and is displayed as 16 hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(transparent)]
 pub struct TimelineId(pub u64);
 
 /// The name of a segment. Each name is derived from the previous segment, so two competing writers
 /// choose the same name, and only one of them can create the segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct SegmentName {
+    #[n(0)]
     pub number: u64,
     /// The time at which the previous segment ends.
+    #[n(1)]
     pub from: u64,
 }
 
@@ -40,23 +44,21 @@ pub(crate) struct LogObject {
     pub first: SegmentName,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct SnapshotName {
     /// The earliest time that can be restored from the snapshot.
+    #[n(0)]
     pub time: u64,
     /// The number of the first segment to replay.
+    #[n(1)]
     pub segment: u64,
     /// The state machine's revision at that time.
+    #[n(2)]
     pub revision: u64,
     /// Whether the snapshot has no parts, and stands for the state that the timeline was restored
     /// from. That state is replayed from the source timeline.
+    #[n(3)]
     pub is_inherited: bool,
-}
-
-codec_struct! {
-    TimelineId { 0 }
-    SegmentName { number, from }
-    SnapshotName { time, segment, revision, is_inherited }
 }
 
 impl TimelineId {

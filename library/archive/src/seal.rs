@@ -13,8 +13,8 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::{ArchiveError, Result};
 
-const PLAIN: &[u8; 5] = b"LRA7p";
-const ENCRYPTED: &[u8; 5] = b"LRA7e";
+const PLAIN: &[u8; 5] = b"LRA8p";
+const ENCRYPTED: &[u8; 5] = b"LRA8e";
 const SALT_BYTES: usize = 32;
 const KEY_BYTES_MIN: usize = 32;
 /// The size limit of a decompressed object, which prevents unbounded allocation. A segment holds a

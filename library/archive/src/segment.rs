@@ -1,55 +1,62 @@
 //! Segments. The log of a timeline is a chain of segments, each with about half a second of
 //! entries. A merged segment has the entries of several segments, and the end of the last one.
 
+use bytes::Bytes;
 use littleraft::raw::LogId;
 use littleraft::storage::Entry;
-use littleraft_core::codec_struct;
+use minicbor::{Decode, Encode};
 
 use crate::clock::ClockSample;
 use crate::names::SegmentName;
 use crate::timeline::Timeline;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub(crate) struct Segment {
+    #[n(0)]
     pub end: ChainEnd,
+    #[n(1)]
     pub entries: Vec<Entry>,
 }
 
 /// The state of the chain after a segment, from which the next writer resumes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct ChainEnd {
     /// The name of this segment.
+    #[n(0)]
     pub name: SegmentName,
     /// The number of the first segment since the last gap. If `run` is higher than this segment's
     /// own number, this segment only marks a gap.
+    #[n(1)]
     pub run: u64,
     /// Every command that was acknowledged between the last gap and this time is contained in the
     /// segments.
+    #[n(2)]
     pub until: u64,
     /// The position and time of the last entry. A writer compares these values with its own log to
     /// determine whether this timeline belongs to its cluster.
+    #[n(3)]
     pub last: (LogId, u64),
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.
+    #[n(4)]
     pub directories: Vec<u64>,
     /// The state machine's revision, read at or shortly after the last entry.
+    #[n(5)]
     pub revision: u64,
     /// The writer's retention period, in nanoseconds.
+    #[n(6)]
     pub retention: u64,
     /// The interval at which the writer adds a segment while the cluster is idle, in nanoseconds.
+    #[n(7)]
     pub idle_interval: u64,
     /// The writer's latest reading of both clocks.
+    #[n(8)]
     pub clock: ClockSample,
     /// A copy of the timeline's record, so that the timeline remains usable if the original record
     /// is lost.
+    #[n(9)]
     pub timeline: Timeline,
-}
-
-codec_struct! {
-    Segment { end, entries }
-    ChainEnd {
-        name, run, until, last, directories, revision, retention, idle_interval, clock, timeline
-    }
 }
 
 impl Segment {

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes};
 use littleraft::raw::{ExportedSnapshot, LogId, Snapshot};
-use littleraft_core::codec_struct;
+use minicbor::{Decode, Encode};
 
 use crate::bucket::Bucket;
 use crate::names::{SegmentName, TimelineId};
@@ -13,20 +13,22 @@ use crate::names::{SegmentName, TimelineId};
 const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
 
 /// The metadata of a snapshot.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) struct Manifest {
     /// The last entry that the snapshot covers.
+    #[n(0)]
     pub position: LogId,
     /// The first segment to replay.
+    #[n(1)]
     pub first: SegmentName,
     /// The time at which the upload started. The directory that contains the parts is named after
     /// this time.
+    #[n(2)]
     pub started_at: u64,
     /// The number of parts.
+    #[n(3)]
     pub parts: u64,
 }
-
-codec_struct! { Manifest { position, first, started_at, parts } }
 
 impl Manifest {
     pub fn part_names(self, timeline: TimelineId) -> impl Iterator<Item = String> {

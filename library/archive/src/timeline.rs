@@ -4,7 +4,8 @@
 use std::time::SystemTime;
 
 use littleraft::cluster::ReplicaId;
-use littleraft_core::{LogId, codec_struct};
+use littleraft_core::LogId;
+use minicbor::{Decode, Encode};
 
 use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
@@ -13,40 +14,48 @@ use crate::seal::random;
 use crate::time::nanos;
 
 /// The record that creates a timeline. It is immutable, and every segment contains a copy.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Timeline {
     /// The sequence number, which reflects the order in which timelines were created.
+    #[n(0)]
     pub number: u64,
+    #[n(1)]
     pub id: TimelineId,
     /// The id of the cluster that writes the timeline.
+    #[n(2)]
     pub cluster: u64,
+    #[n(3)]
     pub opened: u64,
     /// The initial revision, or 0 if it is unknown.
+    #[n(4)]
     pub revision: u64,
     /// The origin, if the timeline was created by a restore.
+    #[n(5)]
     pub origin: Option<Origin>,
 }
 
 /// The parameters of a restore, which must be the same for all members of the restored cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Origin {
+    #[n(0)]
     pub timeline: TimelineId,
+    #[n(1)]
     pub snapshot: SnapshotName,
     /// The last entry that was replayed.
+    #[n(2)]
     pub index: u64,
     /// The point in time that this entry corresponds to.
+    #[n(3)]
     pub time: u64,
     /// A hash of the token and the members.
+    #[n(4)]
     pub members: u64,
     /// The member that was restored first.
+    #[n(5)]
     pub first: ReplicaId,
     /// The position after which the log of the restored cluster starts.
+    #[n(6)]
     pub begin: LogId,
-}
-
-codec_struct! {
-    Timeline { number, id, cluster, opened, revision, origin }
-    Origin { timeline, snapshot, index, time, members, first, begin }
 }
 
 /// A new timeline for a restored or recovered cluster.

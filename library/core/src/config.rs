@@ -3,6 +3,8 @@
 use core::fmt;
 use core::time::Duration;
 
+use minicbor::{Decode, Encode};
+
 use crate::{Identity, MemberId};
 
 /// The configuration of a replica. [`Config::new`] provides defaults.
@@ -71,14 +73,16 @@ impl Config {
 }
 
 /// The heartbeat interval and election timeout of a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Timing {
     /// The interval between a leader's heartbeats.
+    #[n(0)]
     pub heartbeat: Duration,
     /// The minimum election timeout. The effective timeout rises to four times the measured
     /// round-trip time and after failed elections, up to 10 s. A follower starts an election after
     /// a random time between one and two effective timeouts.
+    #[n(1)]
     pub election: Duration,
 }
 

@@ -5,10 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use minicbor::{Decode, Encode};
 
 use crate::{
     Codec, Entry, EntryKind, HardState, LeaderQuery, LogId, Member, MemberId, Message, ReplicaId,
-    Role, SnapshotMeta, Timing,
+    Role, SnapshotMeta, Timing, codec,
 };
 
 /// The current time, in nanoseconds.
@@ -89,20 +90,26 @@ pub enum Input {
 }
 
 /// A command or membership change for the leader to append to the log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct Proposal {
     /// The kind of the entry. The payload of [`EntryKind::Membership`] is a list of [`Change`]s.
+    #[n(0)]
     pub kind: EntryKind,
     /// The CRC-32C of the payload, computed by the proposing replica and stored with the entry.
+    #[n(1)]
     pub checksum: u32,
     /// The command, or the encoded changes.
+    #[cbor(n(2), with = "codec::payload")]
     pub payload: Bytes,
     /// The number of the preceding proposal, or zero if there is no ordering constraint. The leader
     /// appends this proposal only after it has appended the preceding proposal, or a proposal with
     /// the same prefix and a higher number than the preceding one. Set this field whenever the
     /// preceding proposal is still pending.
+    #[n(3)]
     pub after: u64,
     /// If set, the leader appends the proposal only if the membership has this version.
+    #[n(4)]
     pub members_version: Option<u64>,
 }
 
@@ -130,26 +137,34 @@ impl Proposal {
 }
 
 /// A membership change.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Change {
     /// Adds a member with a new id and the given role. A voter first joins as a learner and is
     /// promoted once it has caught up.
-    Add(Member),
+    #[n(0)]
+    Add(#[n(0)] Member),
     /// Removes a member.
-    Remove(ReplicaId),
+    #[n(1)]
+    Remove(#[n(0)] ReplicaId),
     /// Changes a member's role immediately.
-    SetRole(ReplicaId, Role),
+    #[n(2)]
+    SetRole(#[n(0)] ReplicaId, #[n(1)] Role),
     /// Changes a member's address.
-    SetAddress(ReplicaId, String),
+    #[n(3)]
+    SetAddress(#[n(0)] ReplicaId, #[n(1)] String),
     /// Changes a member's leadership priority.
-    SetPriority(ReplicaId, u32),
+    #[n(4)]
+    SetPriority(#[n(0)] ReplicaId, #[n(1)] u32),
     /// Changes a member's metadata.
-    SetMetadata(ReplicaId, String),
+    #[n(5)]
+    SetMetadata(#[n(0)] ReplicaId, #[n(1)] String),
     /// Gives a listed replica id to a new data directory. If the member already has one, the new
     /// directory replaces it once it has caught up.
-    Claim(MemberId),
+    #[n(6)]
+    Claim(#[n(0)] MemberId),
     /// Sets the timeouts of all replicas.
-    SetTiming(Timing),
+    #[n(7)]
+    SetTiming(#[n(0)] Timing),
 }
 
 /// The state that a replica loads from storage at startup.

@@ -5,78 +5,105 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::{Member, ReplicaId, SnapshotMeta, codec_enum, codec_struct};
+use minicbor::{Decode, Encode};
+
+use crate::{Member, ReplicaId, SnapshotMeta};
 
 /// A request to be admitted to a cluster. If the envelope names a cluster, no other may admit the
 /// sender.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct JoinRequest {
     /// The sender's address.
+    #[n(0)]
     pub address: String,
     /// Whether the sender is a witness.
+    #[n(1)]
     pub witness: bool,
     /// The hash of its token, or `None` if it joins without one.
+    #[n(2)]
     pub token_hash: Option<u64>,
     /// Whether its replica id may be added if the cluster does not list it.
+    #[n(3)]
     pub may_add: bool,
     /// The initial members that it was given, which an idle recipient adopts.
+    #[n(4)]
     pub initial_members: Vec<Member>,
 }
 
 /// The reply to a [`JoinRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct JoinReply {
     /// The address from the request.
+    #[n(0)]
     pub address: String,
     /// The process that sent the request.
+    #[n(1)]
     pub process: u64,
     /// The result.
+    #[n(2)]
     pub outcome: JoinOutcome,
 }
 
 /// The result of a [`JoinRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum JoinOutcome {
     /// The membership at this committed position lists the requester's data directory.
-    Accepted(SnapshotMeta),
+    #[n(0)]
+    Accepted(#[n(0)] SnapshotMeta),
     /// The sender has no cluster either.
+    #[n(1)]
     NoCluster {
         /// The hash of its token and initial members, if it is ready to bootstrap a cluster.
+        #[n(0)]
         settings_hash: Option<u64>,
         /// Identifies the backup or import that it expects the cluster to start with.
+        #[n(1)]
         initial_state: Option<u64>,
     },
     /// The requester is not a member yet.
-    Rejected(JoinRejection),
+    #[n(2)]
+    Rejected(#[n(0)] JoinRejection),
 }
 
 /// The reason why a peer has not admitted a replica.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[non_exhaustive]
 pub enum JoinRejection {
     /// The cluster has a different token.
+    #[n(0)]
     Token,
     /// The cluster does not list the replica id.
+    #[n(1)]
     NotListed,
     /// The cluster lists this other replica id at the replica's address.
-    AddressOf(ReplicaId),
+    #[n(2)]
+    AddressOf(#[n(0)] ReplicaId),
     /// The cluster lists the replica id at this other address.
-    OtherAddress(String),
+    #[n(3)]
+    OtherAddress(#[n(0)] String),
     /// The cluster lists the replica as a witness and it is not one, or vice versa.
+    #[n(4)]
     Witness,
     /// A process with the same replica id still responds.
+    #[n(5)]
     StillActive,
     /// The peer belongs to another cluster than the replica's data.
+    #[n(6)]
     OtherCluster,
     /// The peer has no leader.
+    #[n(7)]
     NoLeader,
     /// The peer has lost part of its data, and is waiting for a leader itself.
+    #[n(8)]
     Repairing,
     /// The peer has no cluster, and has different settings for a new one.
+    #[n(9)]
     OtherSettings,
     /// The peer has no cluster, and must not bootstrap one.
+    #[n(10)]
     NotReady,
     /// The leader has not committed the addition yet.
+    #[n(11)]
     InProgress,
 }
 
@@ -160,20 +187,5 @@ impl JoinReply {
                 JoinOutcome::Rejected(JoinRejection::OtherAddress(address)) => address.len(),
                 _ => 0,
             }
-    }
-}
-
-codec_struct! {
-    JoinRequest { address, witness, token_hash, may_add, initial_members }
-    JoinReply { address, process, outcome }
-}
-
-codec_enum! {
-    JoinOutcome as "join outcome" {
-        Accepted(committed) = 0, NoCluster { settings_hash, initial_state } = 1, Rejected(reason) = 2,
-    }
-    JoinRejection as "join rejection" {
-        Token = 0, NotListed = 1, AddressOf(id) = 2, OtherAddress(address) = 3, Witness = 4, StillActive = 5,
-        OtherCluster = 6, NoLeader = 7, Repairing = 8, OtherSettings = 9, NotReady = 10, InProgress = 11,
     }
 }

@@ -31,7 +31,7 @@ extern crate alloc;
 mod apply;
 mod backoff;
 mod chunks;
-mod codec;
+pub mod codec;
 mod config;
 mod disk;
 mod divergence;

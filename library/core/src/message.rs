@@ -2,34 +2,46 @@
 //! envelope.
 
 use alloc::boxed::Box;
+#[allow(
+    unused_imports,
+    reason = "`tag` needs it if minicbor has its `std` feature"
+)]
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use minicbor::{Decode, Encode};
 
 use crate::join::{JoinReply, JoinRequest};
-use crate::{
-    Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec_enum, codec_struct,
-};
+use crate::{Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec};
 
 /// A message from one replica to another.
 ///
 /// A replica ignores messages for another cluster, replica or data directory.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+#[cbor(tag(11))] // The format version, which changes only for an incompatible change.
 pub struct Message {
     /// The cluster that both replicas belong to.
+    #[n(0)]
     pub cluster: u64,
     /// The sender.
+    #[n(1)]
     pub from: MemberId,
     /// The recipient.
+    #[n(2)]
     pub to: MemberId,
     /// The sender's [process id](crate::Config::process).
+    #[n(3)]
     pub process: u64,
     /// The sender's term.
+    #[n(4)]
     pub term: u64,
     /// The request or reply.
     #[doc(hidden)]
+    #[n(5)]
     pub body: Body,
 }
 
@@ -46,237 +58,320 @@ pub enum MessageClass {
 }
 
 /// A request or a reply.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub enum Body {
     /// A candidate's request for a vote.
-    RequestVote(RequestVote),
+    #[n(0)]
+    RequestVote(#[n(0)] RequestVote),
     /// The reply to [`RequestVote`].
-    RequestVoteReply(RequestVoteReply),
+    #[n(1)]
+    RequestVoteReply(#[n(0)] RequestVoteReply),
     /// Entries from the leader. The leader sends a request without entries to check whether the
     /// previously sent entries have arrived.
-    AppendEntries(AppendEntries),
+    #[n(2)]
+    AppendEntries(#[n(0)] AppendEntries),
     /// A heartbeat from the leader.
-    Heartbeat(Heartbeat),
+    #[n(3)]
+    Heartbeat(#[n(0)] Heartbeat),
     /// The reply to [`AppendEntries`] and [`Heartbeat`].
-    AppendEntriesReply(AppendEntriesReply),
+    #[n(4)]
+    AppendEntriesReply(#[n(0)] AppendEntriesReply),
     /// A snapshot chunk from the leader. It is boxed because most other variants are smaller.
-    InstallSnapshot(Box<InstallSnapshot>),
+    #[n(5)]
+    InstallSnapshot(#[n(0)] Box<InstallSnapshot>),
     /// The reply to [`InstallSnapshot`].
-    InstallSnapshotReply(InstallSnapshotReply),
+    #[n(6)]
+    InstallSnapshotReply(#[n(0)] InstallSnapshotReply),
     /// Snapshot metadata for a witness, which needs no snapshot data.
-    BeginLogAfter(Box<SnapshotMeta>),
+    #[n(7)]
+    BeginLogAfter(#[n(0)] Box<SnapshotMeta>),
     /// A proposal that a follower forwards to the leader.
-    Forward(Forward),
+    #[n(8)]
+    Forward(#[n(0)] Forward),
     /// The proposal with this number will never be appended. A successful [`Forward`] gets no
     /// reply.
-    ForwardRejected(u64, Rejection),
+    #[n(9)]
+    ForwardRejected(#[n(0)] u64, #[n(1)] Rejection),
     /// A follower's request for a read index (thesis §6.4). The number is unique per follower.
-    ReadIndex(u64),
+    #[n(10)]
+    ReadIndex(#[n(0)] u64),
     /// The reply to [`Body::ReadIndex`].
+    #[n(11)]
     ReadIndexReply {
         /// The number of the request.
+        #[n(0)]
         number: u64,
         /// The index that the state machine must apply before serving the read.
+        #[n(1)]
         index: u64,
     },
     /// A follower's query to the leader's state machine. The number is unique per follower.
-    Query(u64, Bytes),
+    #[n(12)]
+    Query(#[n(0)] u64, #[cbor(n(1), with = "codec::payload")] Bytes),
     /// The reply to the [`Body::Query`] with this number, or `None` if the query failed.
-    Answer(u64, Option<Bytes>),
+    #[n(13)]
+    Answer(
+        #[n(0)] u64,
+        #[cbor(n(1), with = "codec::optional_payload")] Option<Bytes>,
+    ),
     /// Transfers leadership to the recipient, which starts an election immediately (thesis §3.10).
+    #[n(14)]
     TimeoutNow,
     /// A follower's request to transfer leadership to the given voter, or to any.
-    Transfer(Option<ReplicaId>),
+    #[n(15)]
+    Transfer(#[n(0)] Option<ReplicaId>),
     /// Notifies the recipient that the sender's committed membership excludes it.
+    #[n(16)]
     Removed {
         /// The sender's last committed entry.
+        #[n(0)]
         committed: LogId,
         /// Whether the recipient's replica id now belongs to another data directory.
+        #[n(1)]
         is_replaced: bool,
     },
     /// Notifies the recipient that its leader has stopped, for example to repair its data.
+    #[n(17)]
     Stopped,
     /// Checks which replica listens at an address. The engine handles it instead of the algorithm.
-    Ping(Box<Ping>),
+    #[n(18)]
+    Ping(#[n(0)] Box<Ping>),
     /// The reply to [`Body::Ping`], and the addresses of the members that the sender was missing.
-    Pong(Box<Ping>, Vec<(MemberId, String)>),
+    #[n(19)]
+    Pong(#[n(0)] Box<Ping>, #[n(1)] Vec<(MemberId, String)>),
     /// The request of a replica that has no cluster yet. The algorithm ignores it.
-    Join(Box<JoinRequest>),
+    #[n(20)]
+    Join(#[n(0)] Box<JoinRequest>),
     /// The reply to [`Body::Join`].
-    JoinReply(Box<JoinReply>),
+    #[n(21)]
+    JoinReply(#[n(0)] Box<JoinReply>),
 }
 
 /// A request that any replica answers, even one of another cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Ping {
     /// The sender's address, to which the reply is sent.
+    #[n(0)]
     pub source: String,
     /// The address that is being checked.
+    #[n(1)]
     pub target: String,
     /// The members that the sender cannot reach.
+    #[n(2)]
     pub missing: Vec<MemberId>,
     /// Whether the sender has a leader and all entries that it knows to be committed.
+    #[n(3)]
     pub is_caught_up: bool,
     /// The [settings](crate::Membership::settings_hash) of the sender's cluster, if it is the leader.
+    #[n(4)]
     pub settings_hash: Option<u64>,
     /// The time at which the ping was sent, on the sender's monotonic clock.
+    #[n(5)]
     pub sent: u64,
     /// The sender's latest round trip to the recipient, in nanoseconds.
+    #[n(6)]
     pub round_trip: u64,
     /// The highest latency that the sender would recently have had as the leader, in nanoseconds,
     /// or `None` if it is not eligible to lead.
+    #[n(7)]
     pub latency: Option<u64>,
 }
 
 impl Ping {
     fn bytes(&self) -> usize {
-        self.source.len() + self.target.len() + 16 * self.missing.len()
+        self.source.len() + self.target.len() + 19 * self.missing.len()
     }
 }
 
 /// The RequestVote RPC (Raft Figure 2).
 ///
 /// The candidate's term is in the envelope. A pre-vote refers to the following term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct RequestVote {
     /// Identifies the election. Unique per candidate.
+    #[n(0)]
     pub number: u64,
     /// The time at which the request was made, on the candidate's monotonic clock.
+    #[n(1)]
     pub sent: u64,
     /// The election timeout that the candidate's round trips require, in nanoseconds.
+    #[n(2)]
     pub estimate: u64,
     /// The kind of vote.
+    #[n(3)]
     pub kind: VoteKind,
     /// The candidate's last log entry.
+    #[n(4)]
     pub last: LogId,
 }
 
 /// The kind of vote that a candidate requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(index_only)]
 pub enum VoteKind {
     /// A pre-vote, which checks whether the voter would grant a vote in the next term, without
     /// changing any state (thesis §9.6).
+    #[n(0)]
     PreVote,
     /// A vote in the candidate's term.
+    #[n(1)]
     Vote,
     /// A vote in the candidate's term, after a leadership transfer. It may be granted while the old
     /// leader is alive.
+    #[n(2)]
     Transfer,
 }
 
 /// The reply to [`RequestVote`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct RequestVoteReply {
     /// The number of the request.
+    #[n(0)]
     pub number: u64,
     /// The time at which the request was made.
+    #[n(1)]
     pub sent: u64,
     /// The kind of vote that was requested.
+    #[n(2)]
     pub kind: VoteKind,
     /// Whether the vote is granted.
+    #[n(3)]
     pub granted: bool,
 }
 
 /// Identifies a request from the leader, and is echoed in the reply. Stamps are ordered by when
 /// their requests were sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Stamp {
     /// The request number, which increases with each request from the sender.
+    #[n(0)]
     pub number: u64,
     /// The time at which the request was sent, on the leader's monotonic clock.
+    #[n(1)]
     pub sent: u64,
     /// The latest round of read confirmation at the time of the request.
+    #[n(2)]
     pub round: u64,
     /// The election timeout that the round trips to the recipient require, in nanoseconds.
+    #[n(3)]
     pub estimate: u64,
     /// The part of `estimate` that large messages on a thin link would explain.
+    #[n(4)]
     pub allowance: u64,
 }
 
 /// The AppendEntries RPC (Raft Figure 2).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct AppendEntries {
     /// Identifies the request.
+    #[n(0)]
     pub stamp: Stamp,
     /// The entry immediately preceding `entries` (`prevLogIndex` and `prevLogTerm`).
+    #[n(1)]
     pub prev: LogId,
     /// The leader's commit index.
+    #[n(2)]
     pub committed: u64,
     /// The index up to which a witness can discard its entries, because they are stored on full
     /// replicas. Zero if the recipient is not a witness.
+    #[n(3)]
     pub compact_to: u64,
     /// Consecutive entries. If empty, `prev` is the last entry sent so far.
+    #[cbor(n(4), with = "codec::shared_list")]
     pub entries: Arc<[Entry]>,
     /// The timestamp that the leader would have assigned to a new entry at the time it sent this
     /// request. The next leader's entry timestamps continue from this value.
+    #[n(5)]
     pub time: u64,
     /// The highest index that the follower has acknowledged among the entries of this term. The
     /// leader retains this value when the follower restarts.
+    #[n(6)]
     pub acknowledged: Option<u64>,
 }
 
 /// A heartbeat from the leader. It involves no log consistency check, so it can overtake entries
 /// that are in flight.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Heartbeat {
     /// Identifies the request.
+    #[n(0)]
     pub stamp: Stamp,
     /// The leader's commit index.
+    #[n(1)]
     pub committed: u64,
 }
 
 /// The reply to [`AppendEntries`] and [`Heartbeat`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct AppendEntriesReply {
     /// The stamp of the most recent request that this reply covers.
+    #[n(0)]
     pub stamp: Stamp,
     /// How long the follower promises not to vote for another candidate, in nanoseconds from now.
     /// Zero if leases are disabled.
+    #[n(1)]
     pub promise: u64,
     /// Whether the follower is eligible to lead: it is a voter, has a state machine that is not
     /// paused, and has free disk space.
+    #[n(2)]
     pub is_eligible_to_lead: bool,
     /// Whether the follower would be a [slow](crate::Input::Slow) leader.
+    #[n(3)]
     pub is_slow: bool,
     /// The result of the request.
+    #[n(4)]
     pub outcome: AppendOutcome,
 }
 
 /// The outcome of an [`AppendEntries`] or a [`Heartbeat`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum AppendOutcome {
     /// The follower's log matches the leader's and is durable up to this index.
-    Matched(u64),
+    #[n(0)]
+    Matched(#[n(0)] u64),
     /// The consistency check failed: the follower's log does not contain `prev`.
+    #[n(1)]
     Rejected {
         /// The index of the missing `prev`.
+        #[n(0)]
         prev: u64,
         /// The follower's last entry whose index and term are both no higher than those of `prev`.
         /// The two logs cannot match beyond this entry.
+        #[n(1)]
         hint: LogId,
     },
     /// The request was a heartbeat, so the reply carries no information about the log.
+    #[n(2)]
     Heartbeat,
 }
 
 /// The InstallSnapshot RPC, which carries one chunk of a snapshot (Raft Figure 13).
 ///
 /// Every chunk repeats the snapshot's metadata, so chunks are self-contained.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct InstallSnapshot {
     /// Identifies the request. The number is unique per sender, with one exception: a probe that
     /// checks whether a chunk was delivered reuses that chunk's number.
+    #[n(0)]
     pub number: u64,
     /// The snapshot's metadata.
+    #[n(1)]
     pub base: SnapshotMeta,
     /// Identifies the snapshot's bytes, since two replicas may serialize the same state
     /// differently.
+    #[n(2)]
     pub content: Content,
     /// The byte offset of `data` in the snapshot.
+    #[n(3)]
     pub offset: u64,
     /// The bytes of this chunk.
+    #[cbor(n(4), with = "codec::payload")]
     pub data: Bytes,
     /// Whether this is the last chunk.
+    #[n(5)]
     pub done: bool,
 }
 
@@ -284,50 +379,62 @@ pub struct InstallSnapshot {
 ///
 /// A follower combines chunks into one snapshot only if their `Content` values are equal. The
 /// chunks may come from different senders.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Content {
     /// A snapshot that is generated as it is sent. The number is unique per sender, and only that
     /// sender can resume the transfer.
-    Streamed(u64),
+    #[n(0)]
+    Streamed(#[n(0)] u64),
     /// A snapshot that the sender has stored. Any replica that has a snapshot with the same
     /// metadata, length and checksum can resume the transfer.
+    #[n(1)]
     Stored {
         /// The length in bytes.
+        #[n(0)]
         length: u64,
         /// The checksum.
+        #[n(1)]
         checksum: u32,
     },
 }
 
 /// The reply to [`InstallSnapshot`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct InstallSnapshotReply {
     /// The number of the request.
+    #[n(0)]
     pub number: u64,
     /// The result for the chunk.
+    #[n(1)]
     pub outcome: SnapshotOutcome,
 }
 
 /// The outcome of an [`InstallSnapshot`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum SnapshotOutcome {
     /// All bytes before this offset are stored, and the next chunk should start here.
-    Stored(u64),
+    #[n(0)]
+    Stored(#[n(0)] u64),
     /// The entire snapshot is durable. A later AppendEntries reply confirms that it has been
     /// installed.
+    #[n(1)]
     Received,
     /// The snapshot was rejected because it is corrupted or there is no space for it. The leader
     /// retries later.
+    #[n(2)]
     Rejected,
 }
 
 /// A proposal that a follower forwards to the leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct Forward {
     /// The proposal number. The leader accepts only increasing numbers, so no proposal is appended
     /// twice.
+    #[n(0)]
     pub number: u64,
     /// The proposal.
+    #[n(1)]
     pub proposal: Proposal,
 }
 
@@ -371,7 +478,7 @@ impl Message {
             Body::JoinReply(reply) => reply.bytes(),
             Body::Ping(ping) => ping.bytes(),
             Body::Pong(ping, found) => {
-                ping.bytes() + found.iter().map(|(_, at)| 20 + at.len()).sum::<usize>()
+                ping.bytes() + found.iter().map(|(_, at)| 25 + at.len()).sum::<usize>()
             }
             _ => 0,
         };
@@ -380,37 +487,4 @@ impl Message {
 
     /// The maximum size of a message in bytes, excluding entries, payloads and snapshot chunks.
     pub const OVERHEAD_BYTES: usize = 256;
-
-    /// The format version, which is the first byte of every encoded message.
-    pub const VERSION: u8 = 10;
-}
-
-codec_struct! {
-    Message after Self::VERSION { cluster, from, to, process, term, body }
-    Stamp { number, sent, round, estimate, allowance }
-    RequestVote { number, sent, estimate, kind, last }
-    RequestVoteReply { number, sent, kind, granted }
-    AppendEntries { stamp, prev, committed, compact_to, entries, time, acknowledged }
-    Heartbeat { stamp, committed }
-    AppendEntriesReply { stamp, promise, is_eligible_to_lead, is_slow, outcome }
-    InstallSnapshot { number, base, content, offset, data, done }
-    InstallSnapshotReply { number, outcome }
-    Forward { number, proposal }
-    Ping { source, target, missing, is_caught_up, settings_hash, sent, round_trip, latency }
-}
-
-codec_enum! {
-    VoteKind as "vote kind" { PreVote = 0, Vote = 1, Transfer = 2 }
-    AppendOutcome as "append outcome" { Matched(index) = 0, Rejected { prev, hint } = 1, Heartbeat = 2 }
-    Content as "snapshot content" { Streamed(number) = 0, Stored { length, checksum } = 1 }
-    SnapshotOutcome as "snapshot outcome" { Stored(offset) = 0, Received = 1, Rejected = 2 }
-    Body as "message kind" {
-        RequestVote(request) = 1, RequestVoteReply(reply) = 2, AppendEntries(append) = 3, AppendEntriesReply(reply) = 4,
-        InstallSnapshot(chunk) = 5, InstallSnapshotReply(reply) = 6, Forward(forward) = 7,
-        ForwardRejected(number, rejection) = 8, ReadIndex(number) = 9, ReadIndexReply { number, index } = 10,
-        TimeoutNow = 11, Removed { committed, is_replaced } = 12, Heartbeat(heartbeat) = 13,
-        BeginLogAfter(base) = 14, Transfer(to) = 15, Stopped = 16, Query(number, query) = 17,
-        Answer(number, answer) = 18, Ping(ping) = 19, Pong(ping, found) = 20, Join(request) = 21,
-        JoinReply(reply) = 22,
-    }
 }

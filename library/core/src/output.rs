@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
+use minicbor::{Decode, Encode};
 
 use crate::message::{InstallSnapshot, InstallSnapshotReply};
 use crate::{
@@ -117,67 +118,90 @@ pub struct Fetch {
 }
 
 /// The reason why a proposal or read was rejected. A rejected proposal was not appended to the log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[non_exhaustive]
 pub enum Rejection {
     /// No leader is known. Retry after the next election.
+    #[n(0)]
     NoLeader,
     /// A leadership transfer is in progress. Retry shortly.
+    #[n(1)]
     Transferring,
     /// The limit on uncommitted bytes or pending reads has been reached. Retry later.
+    #[n(2)]
     Busy,
     /// The leader's disk is full, and no other voter can take over.
+    #[n(3)]
     DiskFull,
     /// An error has paused the leader's state machine, and no other voter can take over.
+    #[n(4)]
     ApplyPaused,
     /// The proposal requires a different membership version. The value is the current version.
-    VersionMismatch(u64),
+    #[n(5)]
+    VersionMismatch(#[n(0)] u64),
     /// The membership change was rejected.
-    Change(ChangeError),
+    #[n(6)]
+    Change(#[n(0)] ChangeError),
     /// The proposal's predecessor is not in the log. The value is the number of the last appended
     /// proposal with the same prefix, or zero if there is none. Proposals whose numbers lie between
     /// that value and the number of the rejected proposal will never be appended either.
-    Gap(u64),
+    #[n(7)]
+    Gap(#[n(0)] u64),
     /// Another process has already used the same proposal number prefix in this term. The leader
     /// has not appended, and will not append, any proposal with that prefix from this process.
     /// Retry with a new prefix.
+    #[n(8)]
     PrefixInUse,
     /// This replica is a witness and has no state machine. Use another replica.
+    #[n(9)]
     Witness,
 }
 
 /// The reason why a membership change was rejected. The membership is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[non_exhaustive]
 pub enum ChangeError {
     /// Either the previous membership change or the first entry of the leader's term is not
     /// committed yet. Retry later.
+    #[n(0)]
     InProgress,
     /// No member has this id.
-    MemberNotFound(ReplicaId),
+    #[n(1)]
+    MemberNotFound(#[n(0)] ReplicaId),
     /// A member with this id already exists.
-    AlreadyMember(ReplicaId),
+    #[n(2)]
+    AlreadyMember(#[n(0)] ReplicaId),
     /// The address is already used by this member.
-    AddressInUse(String, ReplicaId),
+    #[n(3)]
+    AddressInUse(#[n(0)] String, #[n(1)] ReplicaId),
     /// No voter that is eligible to lead would remain. Witnesses do not count.
+    #[n(4)]
     NoVoters,
     /// A majority of the new voters has not yet persisted the entry with which the leader checks
     /// that they can commit. Retry shortly.
+    #[n(5)]
     Unconfirmed,
     /// The new voters could not commit entries, because the listed ones are unreachable or do not
     /// persist entries.
-    NoQuorum(Vec<ReplicaId>),
+    #[n(6)]
+    NoQuorum(#[n(0)] Vec<ReplicaId>),
     /// The new voters include witnesses, and too few full replicas have caught up.
+    #[n(7)]
     NoEligibleLeader,
     /// The new voter lags by this many entries, or is unreachable if the value is `None`.
-    Lagging(ReplicaId, Option<u64>),
+    #[n(8)]
+    Lagging(#[n(0)] ReplicaId, #[n(1)] Option<u64>),
     /// The timeouts are invalid.
-    Timing(Timing),
+    #[n(9)]
+    Timing(#[n(0)] Timing),
     /// The member is a witness, which cannot have a leadership priority.
-    Witness(ReplicaId),
+    #[n(10)]
+    Witness(#[n(0)] ReplicaId),
     /// The member's data directory cannot be replaced, because it is still in contact.
-    StillActive(ReplicaId),
+    #[n(11)]
+    StillActive(#[n(0)] ReplicaId),
     /// The list of changes cannot be decoded.
+    #[n(12)]
     Unreadable,
 }
 

@@ -2,20 +2,25 @@
 
 use alloc::vec::Vec;
 
+use minicbor::{Decode, Encode};
+
 use crate::types::PLAUSIBLE_MAX;
 use crate::{LogId, Member, Membership};
 
 /// Snapshot metadata. The snapshot covers all entries up to `position`, and the log starts after
 /// it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SnapshotMeta {
     /// The last entry included in the snapshot.
+    #[n(0)]
     pub position: LogId,
     /// The membership in effect at that entry.
+    #[n(1)]
     pub membership: Membership,
     /// The position of the first entry in each recent term, up to `position`. At most
     /// [`TERMS_MAX`](Self::TERMS_MAX) terms are kept. Replicas use these positions to detect that
     /// their committed entries have diverged.
+    #[n(2)]
     pub terms: Vec<LogId>,
 }
 
@@ -45,7 +50,7 @@ impl SnapshotMeta {
     /// Returns the approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let members = self.membership.members.iter().map(Member::bytes);
-        members.sum::<usize>() + 16 * self.terms.len()
+        members.sum::<usize>() + 19 * self.terms.len()
     }
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term

@@ -5,8 +5,10 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
+use minicbor::{Decode, Encode};
 
 use crate::Timing;
+use crate::codec;
 
 /// An upper bound for terms, indexes and versions. Messages with higher values are ignored.
 pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
@@ -20,8 +22,9 @@ pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
 /// assert_eq!(ReplicaId::from(12).to_string(), "12");
 /// assert_eq!(ReplicaId::from(0xfef9_d099_72e2_65e7).to_string(), "fef9d09972e265e7");
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cbor(transparent)]
 pub struct ReplicaId(pub u64);
 
 impl From<u64> for ReplicaId {
@@ -43,11 +46,13 @@ impl fmt::Display for ReplicaId {
 ///
 /// Raft relies on members to remember their votes and entries. A replica that has lost its disk is
 /// therefore a new member with the same replica id, which does not count in place of the old one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct MemberId {
     /// The id that users see.
+    #[n(0)]
     pub replica: ReplicaId,
     /// The random id of the data directory, or zero if it is unknown.
+    #[n(1)]
     pub directory_id: u64,
 }
 
@@ -72,12 +77,14 @@ impl MemberId {
 /// assert!(newer > longer);
 /// assert_eq!(newer.to_string(), "3@2");
 /// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogId {
     /// The term in which a leader appended the entry.
+    #[n(0)]
     pub term: u64,
     /// The entry's index. The first entry has index 1, and index 0 denotes the position before it.
+    #[n(1)]
     pub index: u64,
 }
 
@@ -101,42 +108,56 @@ impl fmt::Debug for LogId {
 }
 
 /// The kind of a log entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(index_only)]
 pub enum EntryKind {
     /// An empty entry. A leader appends a no-op at the start of its term, so that earlier entries
     /// can be committed (Raft §8). A follower proposes a no-op to determine whether its last
     /// proposal was lost.
+    #[n(0)]
     Noop,
     /// A command for the state machine.
+    #[n(1)]
     Command,
     /// A [`Membership`], which takes effect at this entry (Raft §6).
+    #[n(2)]
     Membership,
     /// A client session operation. Sessions apply each command exactly once, even if it is retried
     /// (Raft §8).
+    #[n(3)]
     Session,
     /// A step in comparing the digests of the replicas' state machines.
+    #[n(4)]
     Digest,
     /// The expiry of a timer that the state machine has set.
+    #[n(5)]
     Wake,
 }
 
 /// An entry of the replicated log.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct Entry {
     /// The entry's index and term.
+    #[n(0)]
     pub position: LogId,
     /// The number of the [`Proposal`](crate::Proposal) that produced this entry, or zero if the
     /// leader created it.
+    #[n(1)]
     pub proposal: u64,
     /// The kind of the payload.
+    #[n(2)]
     pub kind: EntryKind,
     /// The time at which the leader appended the entry, in nanoseconds since the Unix epoch.
     /// Timestamps never decrease within a log, except that the first entry after a snapshot may
     /// have an earlier timestamp than the entries in the snapshot.
+    #[n(3)]
     pub time: u64,
     /// The CRC-32C of the payload, computed by the proposing replica.
+    #[n(4)]
     pub checksum: u32,
     /// The payload. The algorithm treats commands as opaque bytes.
+    #[cbor(n(5), with = "codec::payload")]
     pub payload: Bytes,
 }
 
@@ -148,78 +169,99 @@ impl Entry {
     }
 
     /// The fixed overhead of an entry, which is an upper bound on what its encoding adds to the
-    /// payload.
+    /// payload in the first 2³² terms.
     pub const OVERHEAD_BYTES: usize = 48;
 }
 
 /// The persistent state other than the log (Raft Figure 2).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct HardState {
     /// The latest term that the replica has seen (`currentTerm`).
+    #[n(0)]
     pub term: u64,
     /// The candidate that received this replica's vote in the current term (`votedFor`).
+    #[n(1)]
     pub vote: Option<MemberId>,
     /// An index that is known to be committed. It is not needed for safety and only speeds up
     /// restarts.
+    #[n(2)]
     pub committed: u64,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
+    #[n(3)]
     pub diverged_at: Option<LogId>,
     /// The last entry that this replica acknowledged and then lost, or that was committed when it
     /// joined. Until its log reaches that entry, the replica votes as if it had it.
+    #[n(4)]
     pub lost_up_to: Option<LogId>,
 }
 
 /// The role of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cbor(index_only)]
 pub enum Role {
     /// A member that votes and counts toward majorities.
+    #[n(0)]
     Voter,
     /// A member that receives the log but neither votes nor counts toward majorities (thesis
     /// §4.2.1).
+    #[n(1)]
     Learner,
 }
 
 /// A member of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Member {
     /// The member's replica id.
+    #[n(0)]
     pub id: ReplicaId,
     /// The id of the member's data directory, or `None` if the member has not joined yet.
+    #[n(1)]
     pub directory_id: Option<u64>,
     /// A new data directory that takes the place of that one once it has caught up.
+    #[n(2)]
     pub replacement: Option<Replacement>,
     /// The member's peer address, in the transport's format (`host:port` for TCP).
+    #[n(3)]
     pub address: String,
     /// The current role, or `None` if the change in progress adds the member.
+    #[n(4)]
     pub role: Option<Role>,
     /// The role after the change in progress, or `None` if that change removes the member. Equal to
     /// `role` if no change is in progress.
+    #[n(5)]
     pub next_role: Option<Role>,
     /// Whether the leader promotes this learner to a voter as soon as it has caught up.
+    #[n(6)]
     pub promote_when_caught_up: bool,
     /// The member that this learner replaces. That member is removed when the learner is promoted.
+    #[n(7)]
     pub replaces: Option<ReplicaId>,
     /// The leadership priority. The leader transfers leadership to a caught-up voter with a higher
     /// priority.
+    #[n(8)]
     pub priority: u32,
     /// Whether the member is a witness: a replica without a state machine that keeps entries only
     /// until full replicas have them. A witness counts toward majorities like any other voter. If
     /// it is elected, it transfers leadership as soon as it can. This field never changes.
+    #[n(9)]
     pub witness: bool,
     /// Data of the application, such as the member's client address. It is empty by default.
+    #[n(10)]
     pub metadata: String,
 }
 
 /// A data directory that replaces a member's lost one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Replacement {
     /// The id of the new directory.
+    #[n(0)]
     pub directory_id: u64,
     /// Whether the change in progress gives it the member's role. Until then, it is a learner.
+    #[n(1)]
     pub is_promoted: bool,
 }
 
@@ -276,31 +318,40 @@ impl Member {
 }
 
 /// The members of a cluster and their shared settings. The paper calls this a configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Membership {
     /// The version, which increases by one with every change.
+    #[n(0)]
     pub version: u64,
     /// All members, ordered by id.
+    #[n(1)]
     pub members: Vec<Member>,
     /// The cluster-wide timeouts. If `None`, each replica uses its own.
+    #[n(2)]
     pub timing: Option<Timing>,
     /// The id of the cluster at the time of this membership. A quorum-loss recovery changes it.
+    #[n(3)]
     pub cluster: u64,
     /// The hash of the cluster token.
+    #[n(4)]
     pub token_hash: u64,
     /// The hash of the settings with which the cluster was bootstrapped.
+    #[n(5)]
     pub settings_hash: u64,
 }
 
 /// The identity of a replica, which is stored next to its log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Identity {
     /// The random id of the cluster, or zero until the replica has joined one.
+    #[n(0)]
     pub cluster: u64,
     /// The replica id. It may change until the replica has joined a cluster.
+    #[n(1)]
     pub replica: ReplicaId,
     /// The id of the data directory, a random nonzero number chosen when the directory is created.
+    #[n(2)]
     pub directory_id: u64,
 }
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use littleraft_core::codec_struct;
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
 
 /// Gives commands unique keys, so that they are applied exactly once despite retries (Raft §8).
 ///
@@ -88,16 +89,15 @@ impl Session {
 
 /// The key of one command in a [`Session`]. Store it with the command if you need to retry after
 /// your own process restarts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct RequestId {
     /// The session's id.
+    #[n(0)]
     pub session: u64,
     /// The command's sequence number in the session.
+    #[n(1)]
     pub number: u64,
     /// The client has received the outcomes of all commands with lower numbers.
+    #[n(2)]
     pub settled: u64,
-}
-
-codec_struct! {
-    RequestId { session, number, settled }
 }

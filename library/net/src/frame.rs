@@ -8,9 +8,8 @@ use littleraft_core::{Codec, Message};
 
 use crate::{Options, Reason};
 
-/// The size of a frame's header: length, version, three zero bytes, checksum.
-pub(crate) const HEADER_BYTES: usize = 12;
-const FRAME_VERSION: u8 = 1;
+/// The size of a frame's header: length and checksum.
+pub(crate) const HEADER_BYTES: usize = 8;
 
 /// The size of the buffer for small frames. A single read can return several frames.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -34,14 +33,15 @@ fn frame(payload_bytes: usize, put: impl FnOnce(&mut BytesMut)) -> Bytes {
     let length =
         u32::try_from(out.len() - HEADER_BYTES).expect("payload should be smaller than 4 GiB");
     out[..4].copy_from_slice(&length.to_le_bytes());
-    out[4] = FRAME_VERSION;
-    let checksum = checksum(&out[..8], &out[HEADER_BYTES..]);
-    out[8..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
+    let checksum = checksum(&out[HEADER_BYTES..]);
+    out[4..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
     out.freeze()
 }
 
-fn checksum(head: &[u8], payload: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(head), payload)
+/// Returns the checksum of a frame's length and payload.
+fn checksum(payload: &[u8]) -> u32 {
+    let length = (payload.len() as u32).to_le_bytes();
+    crc32c::crc32c_append(crc32c::crc32c(&length), payload)
 }
 
 /// The reason why a stream yields no more frames.
@@ -55,7 +55,6 @@ pub(crate) enum End {
 
 #[derive(Clone, Copy)]
 struct Header {
-    raw: [u8; 8],
     length: usize,
     checksum: u32,
 }
@@ -116,21 +115,14 @@ impl Frames {
         if bytes.len() < HEADER_BYTES {
             return Ok(None);
         }
-        let mut raw = [0; 8];
-        raw.copy_from_slice(&bytes[..8]);
         let length = bytes.get_u32_le() as usize;
-        if raw[4..] != [FRAME_VERSION, 0, 0, 0] {
-            return Err(End::Fault(Reason::Corrupt("unknown frame version")));
-        }
         if length > self.limit {
             return Err(End::Fault(Reason::TooBig {
                 bytes: length,
                 limit: self.limit,
             }));
         }
-        bytes.advance(4);
         Ok(Some(Header {
-            raw,
             length,
             checksum: bytes.get_u32_le(),
         }))
@@ -166,7 +158,7 @@ impl Frames {
 
     fn finish(&mut self, header: Header, payload: Bytes) -> Result<Bytes, End> {
         self.started_at = None;
-        if checksum(&header.raw, &payload) == header.checksum {
+        if checksum(&payload) == header.checksum {
             Ok(payload)
         } else {
             Err(End::Fault(Reason::Corrupt("checksum mismatch")))

@@ -6,8 +6,10 @@ use littleraft_core::message::MessageClass;
 
 use crate::Reason;
 
-/// The version of the handshake and frame formats. It is checked before anything else.
-pub const WIRE_VERSION: u16 = 12;
+/// The version of the handshake and frame formats, which is checked before anything else. It
+/// changes only for an incompatible change, and not for a field that is appended to a handshake
+/// message, because decoders ignore such fields.
+pub const WIRE_VERSION: u16 = 13;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
@@ -48,7 +50,7 @@ impl Greeting {
     }
 
     pub(crate) fn decode(mut body: Bytes) -> Result<Self, Reason> {
-        if body.len() != GREETING_BYTES {
+        if body.len() < GREETING_BYTES {
             return Err(Reason::Foreign);
         }
         let endpoint = body.get_u64_le();
@@ -88,8 +90,8 @@ impl HandshakeReply {
             return Ok(Self::Rejected(String::from_utf8_lossy(&body).into_owned()));
         }
         check_version(version)?;
-        let endpoint = body[..].try_into().map_err(|_| Reason::Foreign)?;
-        Ok(Self::Welcome(u64::from_le_bytes(endpoint)))
+        let endpoint = body.try_get_u64_le().map_err(|_| Reason::Foreign)?;
+        Ok(Self::Welcome(endpoint))
     }
 }
 
@@ -146,4 +148,29 @@ fn decode_head(magic: [u8; 4], head: [u8; HEAD_BYTES]) -> Result<(u16, usize), R
         return Err(Reason::Foreign);
     }
     Ok((version, length))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the body of a handshake message, with the additional field of a later version.
+    fn extended_body(message: &[u8]) -> Bytes {
+        let body = &message[HEAD_BYTES..message.len() - CHECKSUM_BYTES];
+        [body, b"new"].concat().into()
+    }
+
+    #[test]
+    fn appended_fields_are_ignored() {
+        let greeting = Greeting {
+            endpoint: 7,
+            class: MessageClass::Bulk,
+        };
+        let body = extended_body(&greeting.encode());
+        assert_eq!(Greeting::decode(body), Ok(greeting));
+
+        let welcome = HandshakeReply::Welcome(7);
+        let body = extended_body(&welcome.encode());
+        assert_eq!(HandshakeReply::decode(WIRE_VERSION, body), Ok(welcome));
+    }
 }

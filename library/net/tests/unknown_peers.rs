@@ -31,7 +31,6 @@ fn greeting(version: u16) -> BytesMut {
 fn frame(payload: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_u32_le(payload.len() as u32);
-    out.put_slice(&[1, 0, 0, 0]);
     out.put_u32_le(crc32c::crc32c_append(crc32c::crc32c(&out), payload));
     out.put_slice(payload);
     out
@@ -140,12 +139,9 @@ fn invalid_frame_closes_only_its_connection() {
     *flipped.last_mut().unwrap() ^= 1;
     let mut long = frame(&message);
     long[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-    let mut version = frame(&message);
-    version[4] = 9;
     for (bytes, text) in [
         (flipped, "checksum mismatch"),
         (long, "exceeds the limit"),
-        (version, "unknown frame version"),
         (frame(b"rubbish"), "cannot decode message"),
     ] {
         let host = host();

@@ -59,4 +59,4 @@ pub use survivor::{OfflineWal, Rewrite};
 pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
-pub(crate) const FORMAT_VERSION: u32 = 8;
+pub(crate) const FORMAT_VERSION: u32 = 9;

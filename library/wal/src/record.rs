@@ -132,7 +132,7 @@ pub(crate) fn decode_record(input: &mut Bytes, total: usize) -> Result<Record, B
             runs: VecDeque::new(),
         })),
         WRITE => decode_write(input, total),
-        other => Err(DecodeError::Unknown("log record", u64::from(other)).into()),
+        other => Err(DecodeError::Invalid(format!("unknown log record {other}")).into()),
     }
 }
 

@@ -170,7 +170,7 @@ fn decode_write(mut input: Bytes) -> Result<Write, DecodeError> {
         ..
     }) = decode_record(&mut input, total)
     else {
-        return Err(DecodeError::Unknown("recovery plan record", 0));
+        return Err(DecodeError::Invalid("invalid recovery plan record".into()));
     };
     if !input.is_empty() {
         return Err(DecodeError::Trailing(input.len()));
@@ -179,7 +179,7 @@ fn decode_write(mut input: Bytes) -> Result<Write, DecodeError> {
     // plan had no entries, every startup would repeat the write and overwrite newer entries.
     if entries.is_empty() {
         let what = "recovery plan without entries";
-        return Err(DecodeError::Unknown(what, 0));
+        return Err(DecodeError::Invalid(what.into()));
     }
     Ok(Write {
         number: 0,

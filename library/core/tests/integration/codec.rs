@@ -433,7 +433,7 @@ fn p48_truncated_bytes_are_an_error() {
         let bytes = any.message().to_bytes();
         for length in 0..bytes.len() {
             let cut = Message::from_bytes(bytes.slice(..length));
-            assert!(matches!(cut, Err(DecodeError::Short(_))), "{cut:?}");
+            assert_eq!(cut, Err(DecodeError::Truncated));
         }
     }
 }
@@ -458,8 +458,8 @@ fn p48_random_bytes_never_panic() {
         let mut noise: Vec<u8> = (0..any.below(120)).map(|_| any.number() as u8).collect();
         let _ = Entry::from_bytes(noise.clone().into());
         let _ = Identity::from_bytes(noise.clone().into());
-        if let Some(version) = noise.first_mut() {
-            *version = Message::VERSION;
+        if let Some(start) = noise.first_chunk_mut() {
+            *start = [0xcb, 0x86]; // The version, and an array of six fields.
         }
         let _ = Message::from_bytes(noise.into());
     }
@@ -480,25 +480,18 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn numbers(numbers: &[u64]) -> String {
-    let bytes = numbers.iter().map(|number| hex(&number.to_le_bytes()));
-    bytes.collect()
-}
-
 /// A change to these bytes is a format change: older log files become unreadable, and different
 /// versions can no longer communicate.
 #[test]
 fn entry_encoding_is_stable() {
     let expected = concat!(
-        "0200000000000000", // term
-        "0500000000000000", // index
-        "01",               // kind
-        "00",               // flags
-        "0807060504030201", // time
-        "ddccbbaa",         // checksum
-        "08000000",         // extensions
-        "0700000011111111", // proposal
-        "03000000",         // payload
+        "86",                 // six fields
+        "820205",             // position: term, index
+        "1b1111111100000007", // proposal
+        "01",                 // kind
+        "1b0102030405060708", // time
+        "1aaabbccdd",         // checksum
+        "43",                 // payload
         "783d31",
     );
     assert_eq!(hex(&golden_entry().to_bytes()), expected);
@@ -529,16 +522,18 @@ fn message_encoding_is_stable() {
         }),
     };
     let expected = [
-        "0a".to_owned(),                          // version
-        numbers(&[9]),                            // cluster
-        numbers(&[2, 0xf0, 3, 0xf1]),             // from, to
-        numbers(&[4, 7]),                         // process, term
-        "03".to_owned(),                          // AppendEntries
-        numbers(&[0x11, 0x12, 0x13, 0x14, 0x15]), // stamp
-        numbers(&[1, 4, 3, 2]),                   // prev: term, index; committed; compact_to
-        "01000000".to_owned(),                    // one entry
-        hex(&golden_entry().to_bytes()),
-        numbers(&[0]) + "00", // time, acknowledged
+        "cb86",         // version, six fields
+        "09",           // cluster
+        "820218f0",     // from
+        "820318f1",     // to
+        "0407",         // process, term
+        "820281",       // AppendEntries, with one field
+        "86",           // six fields, because `acknowledged` is last and absent
+        "851112131415", // stamp
+        "8201040302",   // prev, committed, compact_to
+        "81",           // one entry
+        &hex(&golden_entry().to_bytes()),
+        "00", // time
     ];
     assert_eq!(hex(&message.to_bytes()), expected.concat());
 }
@@ -563,21 +558,22 @@ fn join_request_encoding_is_stable() {
         initial_members: vec![member],
     };
     let expected = concat!(
-        "15",                   // Join
-        "0100000061",           // address
-        "00",                   // witness
-        "010700000000000000",   // token_hash
-        "01",                   // may_add
-        "01000000",             // one member
-        "0200000000000000",     // id
-        "01f000000000000000",   // directory_id
-        "01f10000000000000001", // replacement
-        "0100000062",           // address
-        "01000100",             // role, next_role
-        "0000",                 // promote_when_caught_up, replaces
-        "05000000",             // priority
-        "00",                   // witness
-        "010000006d",           // metadata
+        "821481",   // Join
+        "85",       // five fields
+        "6161",     // address
+        "f4",       // witness
+        "07",       // token_hash
+        "f5",       // may_add
+        "818b",     // one member, with eleven fields
+        "02",       // id
+        "18f0",     // directory_id
+        "8218f1f5", // replacement
+        "6162",     // address
+        "0000",     // role, next_role
+        "f4f6",     // promote_when_caught_up, replaces
+        "05",       // priority
+        "f4",       // witness
+        "616d",     // metadata
     );
     assert_eq!(hex(&Body::Join(request.into()).to_bytes()), expected);
 }
@@ -593,20 +589,20 @@ fn join_reply_encoding_is_stable() {
         hex(&Body::JoinReply(reply.into()).to_bytes())
     };
     // JoinReply, address, process
-    let head = format!("160100000061{}", numbers(&[4]));
+    let head = "82158183616104";
     let base = Any(7).base();
-    let expected = format!("{head}00{}", hex(&base.to_bytes()));
+    let expected = format!("{head}820081{}", hex(&base.to_bytes()));
     assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
     let no_cluster = JoinOutcome::NoCluster {
         settings_hash: Some(7),
         initial_state: None,
     };
-    assert_eq!(encode(no_cluster), format!("{head}0101{}00", numbers(&[7])));
+    assert_eq!(encode(no_cluster), format!("{head}82018107"));
     for (code, reason) in join_rejections().into_iter().enumerate() {
         check_round_trip(&reason);
         let encoded = encode(JoinOutcome::Rejected(reason));
         assert!(
-            encoded.starts_with(&format!("{head}02{code:02x}")),
+            encoded.starts_with(&format!("{head}82028182{code:02x}")),
             "{encoded}"
         );
     }
@@ -615,42 +611,84 @@ fn join_reply_encoding_is_stable() {
 #[test]
 fn p58_errors_name_the_unknown_value() {
     let mut entry = golden_entry().to_bytes().to_vec();
-    entry[16] = 77;
-    let error = Entry::from_bytes(entry.clone().into()).unwrap_err();
-    assert_eq!(error, DecodeError::Unknown("entry kind", 77));
+    entry[13] = 17;
+    let error = Entry::from_bytes(entry.into()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "unknown entry kind 77 (the data is corrupted or from a newer version)"
+        "unknown enum variant 17 at position 13 (the data is corrupted or from an incompatible \
+         version)"
     );
-    (entry[16], entry[17]) = (1, 1);
-    let error = Entry::from_bytes(entry.into()).unwrap_err();
-    assert_eq!(error, DecodeError::Unknown("entry flags", 1));
 
     let mut message = Any(6).message().to_bytes().to_vec();
-    message[0] = 99;
-    let error = Message::from_bytes(message.into()).unwrap_err();
-    assert_eq!(error, DecodeError::Unknown("message version", 99));
+    message[0] += 1;
+    let error = Message::from_bytes(message.into()).unwrap_err().to_string();
+    assert!(error.starts_with("unexpected tag 12"), "{error}");
+    assert!(error.contains("expected tag 11"), "{error}");
+}
+
+/// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove the member.
+#[test]
+fn unknown_role_is_rejected() {
+    let member = Member::voter(2, "b").to_bytes();
+    assert_eq!(hex(&member[..8]), "8b02f6f661620000");
+    for role in [6, 7] {
+        let mut member = member.to_vec();
+        member[role] = 2;
+        assert!(Member::from_bytes(member.into()).is_err());
+    }
+}
+
+/// Returns the golden entry with a seventh field.
+fn entry_with_field(field: &[u8]) -> Bytes {
+    [&[0x87], &golden_entry().to_bytes()[1..], field]
+        .concat()
+        .into()
 }
 
 #[test]
-fn unknown_extensions_are_skipped() {
-    let bytes = golden_entry().to_bytes();
-    let mut extended = BytesMut::from(&bytes[..30]);
-    extended.put_u32_le(8 + 2);
-    extended.put_slice(&bytes[34..42]);
-    extended.put_slice(b"??");
-    extended.put_slice(&bytes[42..]);
-    assert_eq!(Entry::from_bytes(extended.freeze()), Ok(golden_entry()));
+fn unknown_field_is_skipped() {
+    let entry = entry_with_field(&Any(8).base().to_bytes());
+    assert_eq!(Entry::from_bytes(entry), Ok(golden_entry()));
+}
+
+#[test]
+fn deeply_nested_unknown_field_does_not_overflow_the_stack() {
+    let nested = [vec![0x81; 1 << 20], vec![0]].concat();
+    assert_eq!(
+        Entry::from_bytes(entry_with_field(&nested)),
+        Ok(golden_entry())
+    );
+}
+
+#[test]
+fn announced_lengths_are_not_trusted() {
+    // A byte string, a text, an array and a map.
+    for kind in [0x5b, 0x7b, 0x9b, 0xbb] {
+        let huge = Bytes::from([vec![kind], vec![0xff; 8]].concat());
+        assert!(Vec::<Entry>::from_bytes(huge.clone()).is_err());
+        assert!(Entry::from_bytes(huge.clone()).is_err());
+        assert!(Entry::from_bytes(entry_with_field(&huge)).is_err());
+    }
 }
 
 #[test]
 fn decoded_payload_shares_input_buffer() {
-    let bytes = golden_entry().to_bytes();
-    let entry = Entry::from_bytes(bytes.clone()).unwrap();
-    let end = bytes.as_ptr_range().end;
-    assert_eq!(
-        entry.payload.as_ptr_range().end,
-        end,
-        "the payload was copied"
-    );
+    let mut any = Any(9);
+    for _ in 0..3000 {
+        let bytes = any.message().to_bytes();
+        let payloads = match Message::from_bytes(bytes.clone()).unwrap().body {
+            Body::AppendEntries(append) => {
+                let entries = append.entries.iter();
+                entries.map(|entry| entry.payload.clone()).collect()
+            }
+            Body::InstallSnapshot(chunk) => vec![chunk.data],
+            Body::Forward(forward) => vec![forward.proposal.payload],
+            Body::Query(_, payload) | Body::Answer(_, Some(payload)) => vec![payload],
+            _ => Vec::new(),
+        };
+        for payload in payloads.iter().filter(|payload| !payload.is_empty()) {
+            let is_shared = bytes.as_ptr_range().contains(&payload.as_ptr());
+            assert!(is_shared, "the payload was copied");
+        }
+    }
 }

@@ -10,32 +10,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use littleraft_core::{Membership, ReplicaId, codec_enum, codec_struct};
+use littleraft_core::{Membership, ReplicaId};
+use minicbor::{Decode, Encode};
 
 /// The payload of an entry of kind [`EntryKind::Digest`](littleraft_core::EntryKind::Digest).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum DigestCommand {
     /// Compute a digest of the state at this entry.
+    #[n(0)]
     Take,
     /// The digest that a replica computed.
-    Report(ReplicaId, DigestReport),
+    #[n(1)]
+    Report(#[n(0)] ReplicaId, #[n(1)] DigestReport),
 }
 
 /// The digest of a replica's state at one index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct DigestReport {
     /// The index of the state.
+    #[n(0)]
     pub index: u64,
     /// The digest.
+    #[n(1)]
     pub digest: u64,
-}
-
-codec_enum! {
-    DigestCommand as "digest command" { Take = 0, Report(replica, report) = 1 }
-}
-
-codec_struct! {
-    DigestReport { index, digest }
 }
 
 /// The maximum number of digest comparisons while the state is unchanged. A comparison is repeated

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use littleraft_core::{Codec, DecodeError, SnapshotMeta, codec_enum, codec_struct};
+use littleraft_core::{Codec, DecodeError, SnapshotMeta, codec};
+use minicbor::{Decode, Decoder, Encode, decode};
 
 use crate::error::ProposeError;
 use crate::raw::LibraryState;
@@ -22,45 +23,60 @@ const TOTAL_MAX: usize = 1 << 16;
 const BYTES_MAX: usize = 1 << 20;
 
 /// The payload of an entry of kind [`EntryKind::Session`](littleraft_core::EntryKind::Session).
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub enum SessionCommand {
     /// Registers a session.
+    #[n(0)]
     Register,
     /// Applies a session's command exactly once.
-    RequestId(RequestId, Bytes),
-}
-
-codec_enum! {
-    SessionCommand as "session command" { Register = 0, RequestId(request_id, payload) = 1 }
+    #[n(1)]
+    RequestId(
+        #[n(0)] RequestId,
+        #[cbor(n(1), with = "codec::payload")] Bytes,
+    ),
 }
 
 /// All sessions of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 pub struct Sessions {
+    #[n(0)]
     by_id: BTreeMap<u64, SessionState>,
     /// Session ids by the index of their last use, for LRU eviction.
+    #[cbor(skip)]
     by_use: BTreeMap<u64, u64>,
     /// The number of responses in all sessions, and their total size.
+    #[cbor(skip)]
     count: usize,
+    #[cbor(skip)]
     bytes: usize,
     /// The latest entry timestamp.
+    #[n(1)]
     time: u64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 struct SessionState {
+    #[n(0)]
     used: u64,
     /// Responses with lower sequence numbers have been discarded.
+    #[n(1)]
     settled: u64,
+    #[n(2)]
     answered: BTreeMap<u64, CachedResponse>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
 struct CachedResponse {
     /// The command's checksum, which distinguishes a retry from a different command with the same
     /// number.
+    #[n(0)]
     checksum: u32,
     /// `None` if the response was discarded or lost, or could not be encoded.
+    #[cbor(n(1), with = "codec::optional_payload")]
     response: Option<Bytes>,
 }
 
@@ -203,21 +219,21 @@ impl CachedResponse {
     }
 }
 
-codec_struct! {
-    SessionState { used, settled, answered }
-    CachedResponse { checksum, response }
+/// The encoded fields of [`Sessions`], from which the others are computed.
+#[derive(Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct StoredSessions {
+    #[n(0)]
+    by_id: BTreeMap<u64, SessionState>,
+    #[n(1)]
+    time: u64,
 }
 
-impl Codec for Sessions {
-    fn encode(&self, out: &mut BytesMut) {
-        self.by_id.encode(out);
-        self.time.encode(out);
-    }
-
-    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
-        let by_id: BTreeMap<u64, SessionState> = Codec::decode(input)?;
+impl<'a, C: AsRef<Bytes>> Decode<'a, C> for Sessions {
+    fn decode(decoder: &mut Decoder<'a>, source: &mut C) -> Result<Self, decode::Error> {
+        let StoredSessions { by_id, time } = decoder.decode_with(source)?;
         Ok(Self {
-            time: Codec::decode(input)?,
+            time,
             by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
             count: by_id.values().map(|known| known.answered.len()).sum(),
             bytes: by_id.values().map(SessionState::bytes).sum(),
@@ -229,15 +245,15 @@ impl Codec for Sessions {
 /// Encodes the state that a durable state machine stores for the library.
 pub fn library_state(base: &SnapshotMeta, sessions: &Sessions) -> LibraryState {
     let mut out = BytesMut::new();
-    base.encode(&mut out);
-    sessions.encode(&mut out);
+    Codec::encode(base, &mut out);
+    Codec::encode(sessions, &mut out);
     LibraryState(out.freeze())
 }
 
 impl LibraryState {
     pub(crate) fn read(&self) -> Result<(SnapshotMeta, Sessions), DecodeError> {
         let mut input = self.0.clone();
-        let base = SnapshotMeta::decode(&mut input)?;
+        let base = Codec::decode(&mut input)?;
         Ok((base, Sessions::from_bytes(input)?))
     }
 }

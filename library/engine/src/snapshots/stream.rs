@@ -10,7 +10,7 @@ use crate::machine::sessions::Sessions;
 use crate::raw::{RawStateMachine, Snapshot};
 
 /// The magic number at the start of a stream, which includes the format version.
-const MAGIC: [u8; 4] = *b"LRS6";
+const MAGIC: [u8; 4] = *b"LRS7";
 /// The size of the checksum at the end of a stream.
 pub const TRAILER_BYTES: usize = 4;
 

@@ -14,10 +14,10 @@ use std::{env, fs, str};
 
 use littleraft::cluster::{Codec, MemberChange, MemoryCluster, Message, ReplicaId, Role};
 use littleraft::config::Timing;
-use littleraft::error::DecodeError;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::{Builder, Context};
+use littleraft_core::message::Body;
 
 use crate::common::{Dir, Watchdog, outcome, response, stop, test_builder, until};
 
@@ -185,7 +185,6 @@ fn message_fixtures_round_trip() {
         write_message_fixture();
     }
     let mut kinds = HashSet::new();
-    let mut envelope = Bytes::new();
     for kept in fs::read_to_string(MESSAGES).expect("reads").split("\n\n") {
         let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {kept}");
@@ -195,25 +194,20 @@ fn message_fixtures_round_trip() {
         let message = message.unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(values_of(&message), values, "{name}: {message:?}");
         assert_eq!(message.to_bytes(), bytes, "{name}: {message:?}");
-        kinds.insert(bytes[ENVELOPE_BYTES]);
-        envelope = bytes.slice(..ENVELOPE_BYTES);
+        kinds.insert(message.body.to_bytes()[1]);
     }
     // Every other message kind must be either unknown or listed in `NEWER_KINDS`. This ensures that
     // the fixture has an example of every kind that existed when it was written.
     for kind in (0..=u8::MAX).filter(|kind| !kinds.contains(kind) && !NEWER_KINDS.contains(kind)) {
-        let message = Message::from_bytes([&envelope[..], &[kind]].concat().into());
-        let is_unknown =
-            matches!(message, Err(DecodeError::Unknown(_, value)) if value == u64::from(kind));
+        // A variant without fields.
+        let error = Body::from_bytes(vec![0x82, 0x18, kind, 0x80].into()).err();
+        let is_unknown = error.is_some_and(|error| error.to_string().contains("unknown enum"));
         assert!(is_unknown, "no fixture for message kind {kind}");
     }
 }
 
 /// The message kinds that were added after the fixtures were written.
 const NEWER_KINDS: [u8; 0] = [];
-
-/// The size of the header that precedes a message's kind. The header consists of the format
-/// version and seven integers.
-const ENVELOPE_BYTES: usize = 1 + 7 * 8;
 
 /// Returns the values in a message, in order. Field names are omitted, because they may change.
 fn values_of(message: &Message) -> String {

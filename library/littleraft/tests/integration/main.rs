@@ -32,6 +32,7 @@ mod member_file;
 mod members;
 mod memory;
 mod message_examples;
+mod neighboring_versions;
 mod operations;
 mod overload;
 mod partial_snapshot;

@@ -85,24 +85,3 @@ fn code_samples_come_from_examples_or_doctests() {
         unmatched.join("\n")
     );
 }
-
-#[test]
-fn wire_format_document_matches_the_codec() {
-    let page = read("library/net/FORMAT.md");
-    let sources = [
-        "library/core/src/message.rs",
-        "library/core/src/codec/fields.rs",
-        "library/core/src/join.rs",
-    ];
-    for path in sources {
-        let code = read(path);
-        let structs = code.split("\ncodec_struct! {\n").skip(1);
-        let enums = code.split("\ncodec_enum! {\n").skip(1);
-        let layouts: Vec<&str> = structs.chain(enums).collect();
-        assert!(!layouts.is_empty(), "{path}");
-        for layout in layouts {
-            let lines = layout.split("\n}\n").next().unwrap_or(layout);
-            assert!(page.contains(lines), "FORMAT.md is missing {lines}");
-        }
-    }
-}

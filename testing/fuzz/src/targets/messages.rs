@@ -12,9 +12,9 @@ use crate::memory::within;
 use crate::mutate::mutate;
 use crate::values;
 
-/// The maximum ratio of allocated memory to input size. A member takes as few as 21 bytes when
-/// encoded, but 96 bytes in memory.
-const MAX_AMPLIFICATION: usize = 16;
+/// The maximum ratio of allocated memory to input size. Skipping an unknown field takes up to 16
+/// bytes for each nested array, which is one byte of input, in a vector that grows by doubling.
+const MAX_AMPLIFICATION: usize = 32;
 const SLACK_BYTES: usize = 1 << 10;
 
 pub fn run(u: &mut Unstructured<'_>) -> Result<()> {

@@ -12,7 +12,7 @@ use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
 use crate::values::{list, message, number};
 
-const HEADER_BYTES: usize = 12;
+const HEADER_BYTES: usize = 8;
 /// The size of a connection's read buffer, doubled to allow for a partially received frame.
 const SLACK_BYTES: usize = 256 << 10;
 const MAX_AMPLIFICATION: usize = 4;
@@ -54,8 +54,8 @@ fn fix(bytes: &mut [u8]) {
         let Some(payload) = bytes.get(at + HEADER_BYTES..end) else {
             return;
         };
-        let checksum = crc32c::crc32c_append(crc32c::crc32c(&bytes[at..at + 8]), payload);
-        bytes[at + 8..at + HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&bytes[at..at + 4]), payload);
+        bytes[at + 4..at + HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
         at = end;
     }
 }

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
-use littleraft_core::{Codec, DecodeError};
+use littleraft_core::{Codec, DecodeError, codec};
 use littleraft_wal::Disk;
+use minicbor::{Decode, Encode};
 
 use super::disk::{MACHINE_DIR, SimDisk};
 use crate::random::hash;
@@ -106,11 +107,17 @@ impl Stored {
     }
 }
 
+/// The contents of the state file, after its checksum.
+#[derive(Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct Content(
+    #[n(0)] LogId,
+    #[cbor(n(1), with = "codec::payload")] Bytes,
+    #[cbor(n(2), with = "codec::payload")] Bytes,
+);
+
 fn encode(upto: LogId, library: &LibraryState, state: Vec<u8>) -> BytesMut {
-    let mut content = BytesMut::new();
-    upto.encode(&mut content);
-    library.0.encode(&mut content);
-    Bytes::from(state).encode(&mut content);
+    let content = Content(upto, library.0.clone(), state.into()).to_bytes();
     let mut bytes = BytesMut::with_capacity(CHECKSUM_BYTES + content.len());
     bytes.put_u64_le(hash(0, &content));
     bytes.put_slice(&content);
@@ -120,12 +127,8 @@ fn encode(upto: LogId, library: &LibraryState, state: Vec<u8>) -> BytesMut {
 fn parse(mut bytes: Bytes) -> Result<(LogId, Bytes, Bytes), DecodeError> {
     let checksum = bytes.try_get_u64_le().unwrap_or_default();
     if hash(0, &bytes) != checksum {
-        return Err(DecodeError::Short("the checksum"));
+        return Err(DecodeError::Invalid("checksum mismatch".into()));
     }
-    let bytes = &mut bytes;
-    Ok((
-        LogId::decode(bytes)?,
-        Bytes::decode(bytes)?,
-        Bytes::decode(bytes)?,
-    ))
+    let Content(upto, library, state) = Content::from_bytes(bytes)?;
+    Ok((upto, library, state))
 }

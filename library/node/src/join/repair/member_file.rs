@@ -7,43 +7,47 @@ use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{Codec, Identity, Member, Membership, codec_struct};
+use littleraft_core::{Codec, Identity, Member, Membership};
 use littleraft_engine::error::StartError;
+use minicbor::{Decode, Encode};
 
 use super::Repairer;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
 const HEADER: &[u8] =
-    b"Little Raft member file, format 5. Delete it only to bootstrap a new, empty cluster.\n";
+    b"Little Raft member file, format 6. Delete it only to bootstrap a new, empty cluster.\n";
 const BYTES_MAX: usize = 16 << 20;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The contents of a member file.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub struct MemberFile {
     /// The identity of the data directory that this member last used.
+    #[n(0)]
     pub identity: Identity,
     /// The latest membership that listed that directory.
+    #[n(1)]
     pub members: Membership,
     /// Whether the data directory was a mount point.
+    #[n(2)]
     pub(super) is_mounted: bool,
     /// The latest repair and those of the preceding day, oldest first.
+    #[n(3)]
     pub(crate) repairs: Vec<RepairRecord>,
 }
 
 /// The stored form of a repair. Times are relative to the Unix epoch.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub(crate) struct RepairRecord {
+    #[n(0)]
     pub(super) cause: String,
+    #[n(1)]
     pub(super) started_at: Duration,
+    #[n(2)]
     pub(super) finished_at: Option<Duration>,
     /// The subdirectory of the data directory that holds the old data.
+    #[n(3)]
     pub(super) old_data: Option<String>,
-}
-
-codec_struct! {
-    MemberFile { identity, members, is_mounted, repairs }
-    RepairRecord { cause, started_at, finished_at, old_data }
 }
 
 impl MemberFile {

@@ -158,10 +158,9 @@ impl MemberFileWriter {
     }
 
     fn describe(&self, record: &RepairRecord) -> Repair {
-        let mut repair = Repair::new(record.cause.clone(), UNIX_EPOCH + record.started_at);
-        repair.finished_at = record
-            .finished_at
-            .map(|finished_at| UNIX_EPOCH + finished_at);
+        let time = |since_epoch| UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH);
+        let mut repair = Repair::new(record.cause.clone(), time(record.started_at));
+        repair.finished_at = record.finished_at.map(time);
         let old_data = record.old_data.as_ref();
         repair.old_data = old_data.map(|name| self.repairer.dir.join(name));
         repair

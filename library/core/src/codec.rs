@@ -1,0 +1,196 @@
+//! The encoding of messages and stored data: CBOR (RFC 8949), derived with `minicbor`.
+//!
+//! A struct is an array, and `#[n(2)]` is a field's position in it. A decoder skips the fields that
+//! it does not know, and reads a missing `Option` as `None`, so that neighboring versions
+//! understand each other. `docs/reference/stability.md` has the rule for adding a field.
+//!
+//! Payloads are slices of the input, which is passed to the decoders as their context. A type that
+//! contains a payload therefore declares `#[cbor(context_bound = "AsRef<Bytes>")]`.
+
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::convert::Infallible;
+use core::fmt;
+
+use bytes::{Buf, Bytes, BytesMut};
+use minicbor::decode::{self, Decode, Decoder};
+use minicbor::encode::{self, Encode, Encoder, Write};
+
+/// Converts a message, an entry or another value to and from bytes.
+///
+/// Decoding never panics, and its time and memory are at most proportional to the input's length.
+pub trait Codec: Sized {
+    /// Appends the encoding of `self` to `out`.
+    fn encode(&self, out: &mut BytesMut);
+
+    /// Decodes a value from the front of `input` and advances past it. Payloads share the input's
+    /// memory.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the input is truncated, corrupted or from an incompatible version.
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError>;
+
+    /// Returns the encoding of `self`.
+    fn to_bytes(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        self.encode(&mut out);
+        out.freeze()
+    }
+
+    /// Decodes a value that occupies the entire input.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Codec::decode`], and also if there are trailing bytes.
+    fn from_bytes(mut input: Bytes) -> Result<Self, DecodeError> {
+        let value = Self::decode(&mut input)?;
+        if !input.is_empty() {
+            return Err(DecodeError::Trailing(input.len()));
+        }
+        Ok(value)
+    }
+}
+
+impl<T: for<'a> Encode<Source<'a>> + for<'a> Decode<'a, Source<'a>>> Codec for T {
+    fn encode(&self, out: &mut BytesMut) {
+        // `context_bound` also applies to encoders, although they have no input.
+        static NO_INPUT: Bytes = Bytes::new();
+        minicbor::encode_with(self, Sink(out), &mut Source(&NO_INPUT))
+            .expect("encoding into memory should not fail");
+    }
+
+    fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(input);
+        let value = decoder.decode_with(&mut Source(input)).map_err(convert)?;
+        input.advance(decoder.position());
+        Ok(value)
+    }
+}
+
+/// The context of a decoder: the buffer that it reads.
+#[derive(Debug)]
+pub struct Source<'a>(&'a Bytes);
+
+impl AsRef<Bytes> for Source<'_> {
+    fn as_ref(&self) -> &Bytes {
+        self.0
+    }
+}
+
+struct Sink<'a>(&'a mut BytesMut);
+
+impl Write for Sink<'_> {
+    type Error = Infallible;
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+}
+
+/// An error that occurred while decoding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DecodeError {
+    /// The input ended in the middle of a value.
+    Truncated,
+    /// The input contains the described value, which this version does not accept.
+    Invalid(String),
+    /// The input has this many trailing bytes.
+    Trailing(usize),
+}
+
+fn convert(error: decode::Error) -> DecodeError {
+    if error.is_end_of_input() {
+        DecodeError::Truncated
+    } else {
+        DecodeError::Invalid(error.to_string())
+    }
+}
+
+impl fmt::Display for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Truncated => f.write_str("unexpected end of input"),
+            Self::Invalid(what) => write!(
+                f,
+                "{what} (the data is corrupted or from an incompatible version)"
+            ),
+            Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
+        }
+    }
+}
+
+impl core::error::Error for DecodeError {}
+
+/// The encoding of a `Bytes` field: `#[cbor(n(0), with = "codec::payload")]`.
+pub mod payload {
+    use super::*;
+
+    /// Encodes a byte string.
+    pub fn encode<C, W: Write>(
+        payload: &Bytes,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        encoder.bytes(payload)?.ok()
+    }
+
+    /// Decodes a byte string without copying it.
+    pub fn decode(
+        decoder: &mut Decoder<'_>,
+        source: &mut impl AsRef<Bytes>,
+    ) -> Result<Bytes, decode::Error> {
+        Ok(source.as_ref().slice_ref(decoder.bytes()?))
+    }
+}
+
+/// The encoding of an `Option<Bytes>` field.
+pub mod optional_payload {
+    use minicbor::bytes::ByteSlice;
+
+    use super::*;
+
+    /// Encodes a byte string or null.
+    pub fn encode<C, W: Write>(
+        payload: &Option<Bytes>,
+        encoder: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        minicbor::bytes::encode(&payload.as_deref(), encoder, context)
+    }
+
+    /// Decodes a byte string without copying it, or null.
+    pub fn decode(
+        decoder: &mut Decoder<'_>,
+        source: &mut impl AsRef<Bytes>,
+    ) -> Result<Option<Bytes>, decode::Error> {
+        let payload: Option<&ByteSlice> = decoder.decode()?;
+        Ok(payload.map(|payload| source.as_ref().slice_ref(payload)))
+    }
+}
+
+/// The encoding of an `Arc<[T]>` field.
+pub mod shared_list {
+    use super::*;
+
+    /// Encodes a list.
+    pub fn encode<C, T: Encode<C>, W: Write>(
+        list: &[T],
+        encoder: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        list.encode(encoder, context)
+    }
+
+    /// Decodes a list.
+    pub fn decode<'a, C, T: Decode<'a, C>>(
+        decoder: &mut Decoder<'a>,
+        source: &mut C,
+    ) -> Result<Arc<[T]>, decode::Error> {
+        decoder.decode_with::<C, Vec<T>>(source).map(Arc::from)
+    }
+}
