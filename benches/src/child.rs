@@ -9,10 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use littleraft::cluster::ReplicaId;
+use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
 use littleraft::{Context, Replica};
-use littleraft_node::WalStorage;
 use littleraft_wal::{Disk, DiskFile, DiskLock, RealDisk};
 use serde_json::{Value, json};
 

@@ -1,5 +1,5 @@
 //! The messages with which a replica finds its cluster. They are defined here because they share
-//! the envelope and the codec. The protocol is in the `join` directory of `littleraft-node`.
+//! the envelope and the codec. The protocol is in the `join` directory of `littleraft-engine`.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -11,13 +11,14 @@
 //!
 //! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
-//! `addresses` locates the peers, and `telemetry` produces events.
+//! `join` finds the cluster, `addresses` locates the peers, and `telemetry` produces events.
 
 pub mod context;
 pub mod encoding;
 pub mod error;
 pub mod event;
 pub mod identity;
+pub mod join;
 pub mod memory_storage;
 pub mod pending;
 pub mod proposal;
@@ -30,6 +31,7 @@ mod addresses;
 mod backlog;
 pub mod callback;
 mod config;
+mod corruption;
 mod engine;
 mod health;
 mod inputs;
@@ -54,6 +56,7 @@ pub use crate::pending::{Abandoned, Responder, Wait};
 pub use addresses::is_valid_address;
 pub use config::EngineConfig;
 pub use context::Context;
+pub use corruption::Corruption;
 pub use engine::Engine;
 pub use inputs::{EngineInput, TransferRequest};
 pub use log_writer::{LogOutcome, LogWork, LogWriter};

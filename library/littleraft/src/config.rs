@@ -5,6 +5,6 @@ pub use littleraft_core::Timing;
 pub use littleraft_net::Certificates;
 #[cfg(feature = "net")]
 pub use littleraft_net::Tls;
-pub use littleraft_node::RepairOptions;
 
 pub use crate::options::{BootstrapOptions, Options};
+pub use crate::repair::RepairOptions;

@@ -4,12 +4,12 @@
 use std::io;
 
 use littleraft_core::{Entry, LogId};
-use littleraft_engine::FullSnapshot;
 use littleraft_engine::error::{ReadError, StorageError};
 use littleraft_engine::pending::Pending;
 use littleraft_engine::raw::{RawStateMachine, Snapshot};
-use littleraft_node::{Corruption, NodeInput};
+use littleraft_engine::{Corruption, FullSnapshot};
 
+use crate::lifecycle::NodeInput;
 use crate::replica::Replica;
 
 /// A snapshot of a state machine, together with the library's own state.

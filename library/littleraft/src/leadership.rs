@@ -7,9 +7,9 @@ use littleraft_engine::error::{ProposeError, StopReason};
 use littleraft_engine::pending::Pending;
 use littleraft_engine::proposal::ProposeOptions;
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_node::Status;
 
 use crate::replica::Replica;
+use crate::status::Status;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Waits until this replica is the leader and has applied every command of earlier terms.

@@ -75,13 +75,14 @@
 //! # Reading the source
 //!
 //! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
-//! drives the state machine, and `littleraft-node` contains the lifecycle. This crate adds the
-//! public API and the threads: start with `replica.rs` and `builder/mod.rs`, and then read
-//! `runtime/mod.rs`.
+//! drives the state machine. This crate adds the public API, the threads and the files: start with
+//! `replica.rs` and `builder/mod.rs`, and then read `lifecycle/mod.rs` and `runtime/mod.rs`.
 
 pub mod cluster;
 pub mod config;
 pub mod error;
+#[doc(hidden)]
+pub mod internal;
 pub mod raw;
 pub mod request;
 pub mod status;
@@ -91,13 +92,18 @@ pub mod testing;
 
 mod builder;
 mod cancel;
+mod clock;
 mod export;
+mod job_queue;
 mod latch;
 mod leadership;
+mod lifecycle;
 mod members;
 mod options;
 #[cfg(feature = "testing")]
 mod partition;
+mod random;
+mod repair;
 mod replica;
 mod runtime;
 mod transfer;

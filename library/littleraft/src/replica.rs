@@ -15,10 +15,10 @@ use littleraft_engine::session::Session;
 use littleraft_engine::{
     ApplyWork, ChangeRequest, EngineInput, SessionCommand, Submission, Waiter,
 };
-use littleraft_node::Status;
 
 use crate::members::{MemberChange, MemberRules};
 use crate::runtime::Runtime;
+use crate::status::Status;
 use crate::transport::Inbox;
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large

@@ -5,9 +5,9 @@ use littleraft_engine::error::TransferError;
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, TransferRequest};
-use littleraft_node::Status;
 
 use crate::replica::Replica;
+use crate::status::Status;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use littleraft::cluster::Member;
 use littleraft::error::StartError;
+use littleraft::internal::Repairer;
 use littleraft::storage::Identity;
-use littleraft_node::Repairer;
 use littleraft_wal::{RealDisk, Wal};
 
 use crate::RecoverError;

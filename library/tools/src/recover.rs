@@ -11,14 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use littleraft::internal::{now, random};
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Role,
     SnapshotMeta, Write,
 };
 use littleraft_engine::newest_membership;
 use littleraft_engine::raw::DurableStateMachine;
-use littleraft_node::clock::now;
-use littleraft_node::random;
 use littleraft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
 
 use crate::error::RecoverError;

@@ -9,6 +9,7 @@ use std::fmt;
 use std::path::Path;
 
 use bytes::Bytes;
+use littleraft::internal::{WalStorage, staged};
 use littleraft_core::{
     Codec, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Write,
 };
@@ -17,7 +18,6 @@ use littleraft_engine::identity::{settings_hash, token_hash};
 use littleraft_engine::raw::{LibraryState, RawStateMachine};
 use littleraft_engine::storage::{Identity, Storage, save};
 use littleraft_engine::{FullSnapshot, Sessions, library_state};
-use littleraft_node::{WalStorage, staged};
 use littleraft_wal::Options;
 
 use super::recover::{RecoveryEnv, entry};

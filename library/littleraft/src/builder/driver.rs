@@ -8,12 +8,14 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use littleraft_engine::Corruption;
 use littleraft_engine::error::{JoinError, StartError, StopReason};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_node::{Corruption, Node, RepairError, Step};
 
 use super::host::{Factory, RealHost};
 use super::{Builder, max_command_bytes};
+use crate::lifecycle::{Node, Step};
+use crate::repair::RepairError;
 use crate::replica::Replica;
 use crate::runtime::panicked;
 use crate::transport::Inbox;

@@ -1,17 +1,22 @@
-//! The real disk, clock and transport of a [`Node`](littleraft_node::Node).
+//! The real disk, clock and transport of a [`Node`](crate::lifecycle::Node).
 
 use std::path::Path;
 use std::sync::Arc;
 
 use littleraft_core::{Config, Message, Now};
 use littleraft_engine::error::{StartError, StorageError};
+use littleraft_engine::join::Settings;
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
-use littleraft_node::{Host, MemberFileWriter, Settings, WalStorage, clock, random};
 
 use super::Builder;
+use crate::clock;
+use crate::lifecycle::Host;
+use crate::random::random;
+use crate::repair::MemberFileWriter;
 use crate::runtime::{Background, Runtime};
+use crate::storage::wal::WalStorage;
 use crate::transport::Cluster;
 
 /// Witnesses use small segments, because they store little data and may have small disks.

@@ -2,11 +2,12 @@
 
 use littleraft_core::ReplicaId;
 use littleraft_engine::error::StartError;
+use littleraft_engine::join::Mode;
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::{Kind, RawStateMachine};
-use littleraft_node::{Mode, NodeInput};
 
 use super::Builder;
+use crate::lifecycle::NodeInput;
 use crate::members::to_members;
 use crate::replica::Replica;
 

@@ -17,11 +17,11 @@ use littleraft_core::{Member, Message, ReplicaId, Timing};
 use littleraft_engine::EngineConfig;
 use littleraft_engine::error::{StartError, StorageError};
 use littleraft_engine::event::{Event, Listener, Observer};
+use littleraft_engine::join::{BootstrapCheck, Mode};
 use littleraft_engine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use littleraft_net::Tls;
-use littleraft_node::{BootstrapCheck, Mode, RepairOptions, SharedStatus, Status};
 
 use littleraft_wal::{Disk, RealDisk};
 
@@ -31,8 +31,11 @@ use crate::members::{MemberRules, to_members};
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
+use crate::repair::RepairOptions;
 use crate::replica::Replica;
 use crate::runtime::{Runtime, RuntimeSettings};
+use crate::status::Status;
+use crate::status::shared::SharedStatus;
 use crate::transport::Cluster;
 use crate::witness::Witness;
 

@@ -1,9 +1,9 @@
 //! The settings for repairs.
 
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_node::{RepairOptions, Repairer};
 
 use super::Builder;
+use crate::repair::{RepairOptions, Repairer};
 
 impl<M: RawStateMachine> Builder<M> {
     /// Changes how the replica repairs lost or corrupt data, in the same way as

@@ -4,12 +4,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{FileWork, FileWorker};
-use littleraft_node::job_queue::{self, JobQueue};
-use littleraft_node::{Corruption, Job, MemberFileWriter, NodeInput, clock};
+use littleraft_engine::{Corruption, FileWork, FileWorker};
 
 use super::stop::lock;
 use super::{Runtime, SharedCluster};
+use crate::clock;
+use crate::job_queue::{self, JobQueue};
+use crate::lifecycle::{Job, NodeInput};
+use crate::repair::MemberFileWriter;
 
 /// The background work of one engine. Dropping it waits for the queued file operations.
 pub(crate) struct Background<M: RawStateMachine> {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use littleraft_engine::ApplyWork;
 use littleraft_engine::error::JoinError;
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_node::{Node, NodeInput, clock};
 
 use super::Runtime;
 use super::stop::lock;
+use crate::clock;
+use crate::lifecycle::{Node, NodeInput};
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Waits for the inputs of the node's next step, if it is joining. Also serves stale reads.

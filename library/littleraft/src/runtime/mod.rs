@@ -42,7 +42,10 @@ use littleraft_engine::error::{ReadError, StartError, StopReason};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
-use littleraft_node::{MemberFileWriter, NodeInput, SharedStatus};
+
+use crate::lifecycle::NodeInput;
+use crate::repair::MemberFileWriter;
+use crate::status::shared::SharedStatus;
 
 pub(crate) use self::background::Background;
 use self::pause::Blocked;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use littleraft_core::{Backoff, Input};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, Pause, is_disk_full};
-use littleraft_node::ApplyError;
 
 use super::Runtime;
 use super::stop::lock;
+use crate::status::ApplyError;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);

@@ -8,9 +8,10 @@ use std::time::Duration;
 use littleraft_engine::error::StopReason;
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{ApplyWork, Engine, EngineOutputs};
-use littleraft_node::{Job, Node, NodeInput, Running, clock};
 
 use super::{Background, Runtime};
+use crate::clock;
+use crate::lifecycle::{Job, Node, NodeInput, Running};
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Runs the node's engine until it stops, and then completes its requests and joins its

@@ -9,10 +9,10 @@ use std::sync::mpsc::{Receiver, channel};
 
 use littleraft_core::MemberId;
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{ChunkReader, ChunkWriter, EngineInput, SnapshotRead, Source};
-use littleraft_node::{Corruption, NodeInput};
+use littleraft_engine::{ChunkReader, ChunkWriter, Corruption, EngineInput, SnapshotRead, Source};
 
 use super::Runtime;
+use crate::lifecycle::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts reading a snapshot for a follower.

@@ -17,9 +17,9 @@ use littleraft_engine::error::StopReason;
 use littleraft_engine::pending::{self, Pending};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Applier, ApplyWork};
-use littleraft_node::NodeInput;
 
 use super::Runtime;
+use crate::lifecycle::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts a graceful shutdown or interrupts the repair. Resolves once all resources are

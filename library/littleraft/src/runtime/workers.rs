@@ -14,11 +14,11 @@ use littleraft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
     SnapshotJob, Unavailable,
 };
-use littleraft_node::clock::{self, coarse_uptime};
 
 use super::pause::ApplyPause;
 use super::stop::panicked;
 use super::{Runtime, SharedCluster};
+use crate::clock::{self, coarse_uptime};
 
 /// The delay before a write to a full disk is retried.
 const RETRY_FULL: Duration = Duration::from_millis(200);

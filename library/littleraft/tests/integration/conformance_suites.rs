@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use littleraft::cluster::{Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
 use littleraft::error::StorageError;
+use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use littleraft::testing::{self, Violation};
 use littleraft::{Cluster, Context};
-use littleraft_node::WalStorage;
 
 use crate::common::{Dir, Journal, members};
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use littleraft::Replica;
 use littleraft::cluster::{Codec, MemoryCluster, ReplicaId};
 use littleraft::error::{StartError, StorageError};
+use littleraft::internal::WalStorage;
 use littleraft::raw::{LogId, Stager};
 use littleraft::status::State;
 use littleraft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use littleraft_core::{Config, Member, Membership, Now};
 use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
-use littleraft_node::WalStorage;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{Dir, Watchdog, await_entry, outcome, stop, test_builder, timing, until};

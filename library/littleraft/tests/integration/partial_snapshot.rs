@@ -1,11 +1,11 @@
 //! A partially received snapshot survives a restart of the built-in storage.
 
 use littleraft::cluster::{MemberId, ReplicaId, Witness};
+use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, LogId, Snapshot};
 use littleraft::storage::{Identity, SnapshotMeta, Storage};
 use littleraft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
 use littleraft_engine::{EngineInput, FileWork, FileWorker, FullSnapshot};
-use littleraft_node::WalStorage;
 
 const AT: LogId = LogId { term: 1, index: 5 };
 const LEADER: u64 = 2;

@@ -5,10 +5,10 @@ use std::{fs, io};
 
 use littleraft::Replica;
 use littleraft::cluster::{Codec, MemberChange, ReplicaId, Role};
+use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
 use littleraft::status::State;
 use littleraft::storage::{Identity, Opened, SnapshotMeta, Storage};
-use littleraft_node::WalStorage;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 

@@ -7,8 +7,8 @@ use littleraft::cluster::MemberChange;
 use littleraft::error::{
     JoinError, JoinRejection, ProposeError, ReadError, StartError, StopReason, StorageError,
 };
+use littleraft::internal::{MemberFileWriter, Repairer};
 use littleraft::{Builder, Replica};
-use littleraft_node::{MemberFileWriter, Repairer};
 use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::hosts::{

@@ -18,7 +18,7 @@ fn grow_and_stop(hosts: &Hosts) {
         others.iter().chain([&first]).for_each(await_healthy);
     }
     until("the member file lists both others", || {
-        let file = littleraft_node::Repairer::new(hosts.data(1)).member_file();
+        let file = littleraft::internal::Repairer::new(hosts.data(1)).member_file();
         (file.unwrap()?.members.voters().count() == 3).then_some(())
     });
     stop(others.into_iter().chain([first]));

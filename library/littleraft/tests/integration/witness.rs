@@ -8,6 +8,7 @@ use littleraft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use littleraft::error::{
     ChangeError, JoinRejection, MembersError, StartError, StorageError, TransferError,
 };
+use littleraft::internal::WalStorage;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 use littleraft::storage::{
@@ -15,7 +16,6 @@ use littleraft::storage::{
 };
 use littleraft::{Builder, Replica};
 use littleraft_core::{HardState, LogId, Member, Membership, SnapshotMeta};
-use littleraft_node::WalStorage;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 

@@ -20,7 +20,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ),
     ("library/engine/src/error/join.rs", &["JoinError"]),
     ("library/engine/src/error/start.rs", &["StartError"]),
-    ("library/node/src/join/repair/error.rs", &["RepairError"]),
+    ("library/littleraft/src/repair/error.rs", &["RepairError"]),
     (
         "library/wal/src/error.rs",
         &["Corruption", "OpenError", "AppendError"],
@@ -119,7 +119,6 @@ fn server_sources() -> String {
         "library/littleraft",
         "library/core",
         "library/engine",
-        "library/node",
         "library/tools",
         "library/archive",
         "library/wal",

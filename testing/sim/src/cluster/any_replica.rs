@@ -9,12 +9,12 @@ use std::sync::Arc;
 use littleraft::Context;
 use littleraft::cluster::{Membership, Message};
 use littleraft::error::{ProposeError, ReadError, StopReason};
+use littleraft::internal::{NodeInput, SharedStatus};
 use littleraft::raw::{Bytes, Encoding, RawStateMachine};
 use littleraft_core::message::Body;
 use littleraft_core::{Now, Raft};
 use littleraft_engine::raw::Kind;
 use littleraft_engine::{EngineInput, ReadTask};
-use littleraft_node::{NodeInput, SharedStatus};
 
 use super::disk::SimDisk;
 use super::leader_tasks::RunningTasks;

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use littleraft::internal::NodeInput;
 use littleraft::raw::RawStateMachine;
+use littleraft_engine::join::Mode;
 use littleraft_engine::raw::Kind;
-use littleraft_node::{Mode, NodeInput};
 use littleraft_tools::recover::RecoveryEnv;
 use littleraft_tools::restore::{Restoration, restore_cluster_in};
 

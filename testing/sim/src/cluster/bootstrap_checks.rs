@@ -6,7 +6,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft_core::join::JoinOutcome;
 use littleraft_core::message::Body;
 use littleraft_core::{Identity, Message};
-use littleraft_node::Mode;
+use littleraft_engine::join::Mode;
 
 use super::checks::Checks;
 use super::startup::Phase;

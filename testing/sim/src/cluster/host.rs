@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
+use littleraft::internal::MemberFileWriter;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Entry, MemberId, Now};
+use littleraft_engine::join::Mode;
 use littleraft_engine::{ApplierConfig, EngineConfig};
-use littleraft_node::{MemberFileWriter, Mode};
 
 use super::any_replica::AnyReplica;
 use super::checks::Durable;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use littleraft::cluster::ReplicaId;
 use littleraft::error::StopReason;
+use littleraft::internal::NodeInput;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::message::{Body, RequestVote, VoteKind};
 use littleraft_core::{Change, Input, LogId, MemberId, Role};
 use littleraft_engine::{ChangeRequest, EngineInput, Responder};
-use littleraft_node::NodeInput;
 
 use super::conditions;
 use super::disk::Failure;

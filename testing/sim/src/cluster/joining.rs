@@ -8,7 +8,7 @@ use littleraft_core::message::Body;
 use littleraft_core::{MemberId, Message, ReplicaId};
 use littleraft_engine::EngineInput;
 use littleraft_engine::identity::token_hash;
-use littleraft_node::Mode;
+use littleraft_engine::join::Mode;
 
 use super::fault::Fault;
 use super::node::TOKEN;

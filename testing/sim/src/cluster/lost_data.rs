@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use littleraft::cluster::{Membership, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Change, Member, Raft};
-use littleraft_node::{Corruption as Found, Mode};
+use littleraft_engine::Corruption as Found;
+use littleraft_engine::join::Mode;
 
 use super::corruption::Corruption;
 use super::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR, SimDisk};

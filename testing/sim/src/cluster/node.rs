@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::error::{StartError, StorageError};
+use littleraft::internal::{Host, Job, MemberFileWriter, Node, NodeInput, SharedStatus, Step};
 use littleraft::raw::RawStateMachine;
 use littleraft::storage::Storage;
 use littleraft_core::{Config, Member, Message, Now, ReplicaId, SnapshotMeta};
 use littleraft_engine::event::Observer;
-use littleraft_engine::{Engine, EngineConfig, StartingReplica, Workers, persisted_meta};
-use littleraft_node::{
-    Corruption, Host, Job, MemberFileWriter, Mode, Node, NodeInput, Settings, SharedStatus, Step,
+use littleraft_engine::join::{Mode, Settings};
+use littleraft_engine::{
+    Corruption, Engine, EngineConfig, StartingReplica, Workers, persisted_meta,
 };
 
 use super::any_replica::{AnyReplica, WitnessMachine, for_witness};

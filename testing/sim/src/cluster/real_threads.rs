@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use littleraft::cluster::MemoryCluster;
 use littleraft::error::ProposeError;
+use littleraft::internal::WalStorage;
 use littleraft::{Pending, Replica};
-use littleraft_node::WalStorage;
 use littleraft_wal::Options;
 
 use super::disk::{Failure, SimDisk};

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use littleraft::config::RepairOptions;
+use littleraft::internal::{MemberFile, RepairError, Repairer};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::ReplicaId;
-use littleraft_node::{Corruption, MemberFile, RepairError, Repairer};
+use littleraft_engine::Corruption;
 
 use super::any_replica::AnyReplica;
 use super::disk::{LOG_DIR, MACHINE_DIR};

@@ -10,18 +10,19 @@ use std::{io, mem};
 use bytes::Bytes;
 use littleraft::cluster::{Message, ReplicaId};
 use littleraft::error::{StopReason, StorageError};
+use littleraft::internal::{Job, Node, NodeInput, Running, WalStorage};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::{SnapshotFiles, SnapshotMeta, Storage, Write};
 use littleraft_core::message::SnapshotOutcome;
 use littleraft_core::{Entry, Input, MemberId, Now, Raft};
+use littleraft_engine::join::Mode;
 use littleraft_engine::storage::save;
 use littleraft_engine::{
-    Applier, ApplierConfig, ApplyWork, ChunkReader, EngineConfig, EngineInput, FileWork,
-    FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
+    Applier, ApplierConfig, ApplyWork, ChunkReader, Corruption, EngineConfig, EngineInput,
+    FileWork, FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
     SnapshotRead, Source, StoredChunk, Workers,
 };
-use littleraft_node::{Corruption, Job, Mode, Node, NodeInput, Running, WalStorage};
 use littleraft_wal::Options;
 
 use super::checks::{Durable, RecordingStorage};

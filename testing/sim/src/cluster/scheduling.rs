@@ -4,9 +4,10 @@ use std::fmt::Debug;
 
 use littleraft::cluster::ReplicaId;
 use littleraft::error::StopReason;
+use littleraft::internal::{Job, NodeInput};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
-use littleraft_node::{Corruption, Job, NodeInput};
+use littleraft_engine::Corruption;
 
 use super::checks::Step;
 use super::host::{Host, time};

@@ -4,13 +4,13 @@ use std::fmt::Debug;
 use std::io;
 
 use littleraft::error::StartError;
+use littleraft::internal::{MemberFileWriter, NodeInput, Step};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::Input;
 use littleraft_core::join::{JoinOutcome, JoinRejection};
 use littleraft_core::message::Body;
-use littleraft_engine::EngineInput;
 use littleraft_engine::raw::Kind;
-use littleraft_node::{Corruption, MemberFileWriter, NodeInput, Step};
+use littleraft_engine::{Corruption, EngineInput};
 
 use super::any_replica::AnyReplica;
 use super::disk::Failure;

@@ -4,8 +4,9 @@
 use std::fmt::Debug;
 
 use littleraft::cluster::ReplicaId;
+use littleraft::internal::NodeInput;
 use littleraft::raw::RawStateMachine;
-use littleraft_node::{Corruption, NodeInput};
+use littleraft_engine::Corruption;
 
 use super::disk::SNAPSHOTS_DIR;
 use super::fault::Fault;

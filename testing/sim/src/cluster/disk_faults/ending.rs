@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use littleraft::raw::RawStateMachine;
 use littleraft_core::MemberId;
-use littleraft_node::Mode;
+use littleraft_engine::join::Mode;
 
 use crate::clock::{MILLI, SECOND};
 use crate::cluster::node::AnyNode;

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::error::{StartError, StopReason};
+use littleraft::internal::RepairError;
 use littleraft::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, Responder, Submission};
-use littleraft_node::RepairError;
 use littleraft_wal::{OfflineWal, Options};
 
 use crate::cluster::disk::{LOG_DIR, MACHINE_DIR};

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use littleraft::cluster::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_node::Mode;
+use littleraft_engine::join::Mode;
 
 use crate::clock::{MILLI, SECOND};
 use crate::cluster::world::{SimEvent, World};

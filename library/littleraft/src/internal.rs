@@ -1,0 +1,10 @@
+//! The lifecycle and the files of a replica, for the simulator and the offline tools. These items
+//! may change in any release.
+
+pub use crate::clock::now;
+pub use crate::lifecycle::{Host, Job, Node, NodeInput, Running, Step};
+pub use crate::random::random;
+pub use crate::repair::{MemberFile, MemberFileWriter, RepairError, Repairer};
+pub use crate::status::shared::SharedStatus;
+pub use crate::storage::staging::staged;
+pub use crate::storage::wal::WalStorage;

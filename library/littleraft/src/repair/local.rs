@@ -1,0 +1,45 @@
+//! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
+
+use littleraft_core::{LogId, SnapshotMeta};
+use littleraft_engine::error::StorageError;
+use littleraft_engine::persisted_meta;
+use littleraft_engine::raw::{Kind, RawStateMachine};
+use littleraft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
+
+use super::{RepairError, Repairer};
+use crate::storage::wal::open_failed;
+
+impl Repairer {
+    /// Compacts the log up to the member's state, and returns whether that removed the corruption.
+    /// The member keeps its vote and all later entries, so it remains a voter.
+    pub(crate) fn drop_corrupt_prefix<M: RawStateMachine>(
+        &self,
+        machine: &M,
+    ) -> Result<bool, RepairError> {
+        let (disk, dir) = (&*self.disk, &self.dir);
+        let Some(own) = Wal::identity(disk, dir).map_err(open_failed)? else {
+            return Ok(false);
+        };
+        let state = match M::Kind::last_persisted(machine) {
+            Some(_) => persisted_meta(machine, &SnapshotMeta::default())?.0,
+            None => self.newest_intact_snapshot(own.directory_id)?,
+        };
+        // The state of another cluster may end at the same position.
+        if !state.membership.contains(own.member_id()) {
+            return Ok(false);
+        }
+        Ok(drop_corrupt_prefix(disk, dir, own.directory_id, &state).map_err(open_failed)?)
+    }
+
+    fn newest_intact_snapshot(&self, directory_id: u64) -> Result<SnapshotMeta, StorageError> {
+        let store =
+            SnapshotStore::open(self.disk.clone(), &self.dir.join("snapshots"), directory_id);
+        let newest = store
+            .and_then(|it| it.newest(LogId::default()))
+            .map_err(StorageError::fatal)?;
+        Ok(newest
+            .snapshot
+            .map(|it| it.base().clone())
+            .unwrap_or_default())
+    }
+}

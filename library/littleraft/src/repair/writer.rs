@@ -1,0 +1,168 @@
+//! Keeps the member file of a running member up to date, and completes its repair.
+
+use std::io;
+use std::time::{Duration, UNIX_EPOCH};
+
+use littleraft_core::{Identity, Membership};
+use littleraft_engine::error::StopReason;
+use littleraft_engine::event::{Event, Repair};
+
+use super::member_file::{MemberFile, RepairRecord};
+use super::{DIVERGED, DUPLICATE, Repairer};
+use crate::status::shared::SharedStatus;
+
+/// The writer of a running member's member file.
+pub struct MemberFileWriter {
+    repairer: Repairer,
+    identity: Identity,
+    file: Option<MemberFile>,
+    /// The membership of the last update, unless that has failed.
+    written: Option<Membership>,
+    has_failed: bool,
+}
+
+impl MemberFileWriter {
+    /// Creates a writer from the member file that was read at startup, which must be this member's.
+    pub fn new(repairer: Repairer, identity: Identity, file: Option<MemberFile>) -> Self {
+        Self {
+            repairer,
+            identity,
+            file,
+            written: None,
+            has_failed: false,
+        }
+    }
+
+    /// Records the membership and the stop reason of a replica. Returns `false` if a write has
+    /// failed, and must be repeated. `now` is the time since the Unix epoch.
+    pub fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
+        let own = status.get();
+        let members = own.membership();
+        if self.written.as_ref() != Some(&members) {
+            let events = self.update(members.clone(), now);
+            events.iter().for_each(|event| status.emit(event));
+            status.set_repair(self.last_repair());
+            self.written = (!self.has_failed).then_some(members);
+        }
+        own.stopped.iter().for_each(|reason| self.stopped(reason));
+        !self.has_failed
+    }
+
+    /// Returns the membership that was last recorded, unless its write has failed.
+    pub fn written(&self) -> Option<&Membership> {
+        self.written.as_ref()
+    }
+
+    /// Returns the latest repair, which may still be in progress.
+    pub fn last_repair(&self) -> Option<Repair> {
+        Some(self.describe(self.file.as_ref()?.repairs.last()?))
+    }
+
+    /// Records `members` if they list this data directory, and completes a repair once the member
+    /// has regained its role. Returns the events to report.
+    pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+        let mut events = self.adopt(members, now);
+        let file = self.file.iter();
+        let warnings = Vec::from_iter(file.flat_map(|file| self.repairer.write_member_file(file)));
+        let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
+        if !had_failed {
+            events.extend(warnings.into_iter().map(Event::Warning));
+        }
+        events
+    }
+
+    /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
+    /// and neither a diverged state nor a duplicate cluster may start again.
+    fn stopped(&self, reason: &StopReason) {
+        let written = match reason {
+            StopReason::Removed => return self.repairer.remove_outer_copy(),
+            StopReason::Diverged { index } => self.repairer.write_marker(DIVERGED, *index),
+            StopReason::ClusterConflict { peer } => self.repairer.write_marker(DUPLICATE, peer.0),
+            _ => return,
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, "cannot record that this member must not start again");
+        }
+    }
+
+    fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {
+        let id = self.identity.member_id();
+        let Some(own) = members.member(id.replica).filter(|_| members.contains(id)) else {
+            return Vec::new();
+        };
+        let has_role =
+            own.member_id() == id && !own.promote_when_caught_up && own.role == own.next_role;
+        let is_former = |file: &MemberFile| {
+            file.is_repairing() && file.identity.cluster != self.identity.cluster
+        };
+        let mut events = Vec::new();
+        if self.file.as_ref().is_some_and(is_former) {
+            match self.preserve_old_data(now) {
+                Ok(text) => events.push(Event::Warning(text)),
+                // Leave the repair unfinished, because finishing it would delete the data.
+                Err(error) => {
+                    let text = format!("cannot preserve the data of the former cluster: {error}");
+                    return vec![Event::Warning(text)];
+                }
+            }
+        }
+        let mut file = MemberFile {
+            identity: self.identity,
+            members,
+            is_mounted: self.repairer.is_mounted(),
+            repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
+        };
+        if has_role {
+            events.extend(self.end_repair(&mut file, now));
+        }
+        self.file = Some(file);
+        events
+    }
+
+    /// Renames the old data of a repair that ends in another cluster, so that it is never deleted.
+    /// It may be the last copy of the former cluster's data. Returns a message for the operator.
+    fn preserve_old_data(&self, now: Duration) -> io::Result<String> {
+        let mut text = String::from(
+            "this member now belongs to a new cluster, without the data of the former one",
+        );
+        for old_data in self.repairer.old_data() {
+            let name = old_data.file_name().unwrap_or_default().to_string_lossy();
+            let kept =
+                old_data.with_file_name(format!("former-cluster-{}-{name}", now.as_millis()));
+            match self.repairer.disk.rename(&old_data, &kept) {
+                Ok(()) => text += &format!("; its old data is in {}", kept.display()),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(text)
+    }
+
+    fn end_repair(&self, file: &mut MemberFile, now: Duration) -> Vec<Event> {
+        let Some(repair) = file
+            .repairs
+            .last_mut()
+            .filter(|it| it.finished_at.is_none())
+        else {
+            return Vec::new();
+        };
+        repair.finished_at = Some(now);
+        let mut events = vec![Event::Repair(self.describe(repair))];
+        for old_data in self.repairer.old_data() {
+            if let Err(error) = self.repairer.disk.remove_dir(&old_data) {
+                let text = format!("cannot delete {}: {error}", old_data.display());
+                events.push(Event::Warning(text));
+            }
+        }
+        events
+    }
+
+    fn describe(&self, record: &RepairRecord) -> Repair {
+        let time = |since_epoch| UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH);
+        let mut repair = Repair::new(record.cause.clone(), time(record.started_at));
+        repair.finished_at = record.finished_at.map(time);
+        let old_data = record.old_data.as_ref();
+        repair.old_data = old_data.map(|name| self.repairer.dir.join(name));
+        repair
+    }
+}

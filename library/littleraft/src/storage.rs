@@ -1,7 +1,0 @@
-//! Traits for replacing the built-in write-ahead log.
-
-pub use littleraft_engine::memory_storage::MemoryStorage;
-pub use littleraft_engine::storage::{
-    Entry, EntryKind, HardState, Identity, LogReader, Opened, PartialSnapshot, Restored,
-    SnapshotFiles, SnapshotMeta, SnapshotSink, SnapshotStream, Space, Storage, Write,
-};
