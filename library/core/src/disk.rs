@@ -1,25 +1,22 @@
-//! Tracks which disk writes are durable, so that the replica can persist its state before replying
-//! (Raft Figure 2).
+//! Tracks which disk writes are durable, so that the replica can persist its state before replying.
 
 use alloc::boxed::Box;
 
-use crate::raft::Common;
-use crate::{HardState, SnapshotMeta, Write};
+use crate::SnapshotMeta;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
     /// The number of the most recent write.
     last_write: u64,
     /// All writes up to this number are durable.
-    flushed: u64,
+    synced: u64,
     /// The number of the write that persists the current term, vote and installed snapshot. This
-    /// write may not have been issued yet.
-    pub(crate) hard_state_write: u64,
+    /// write may not have begun yet.
+    hard_state_write: u64,
     /// New snapshot metadata to include in the next write.
     base: Option<Box<SnapshotMeta>>,
-    /// The time at which the disk last became busy or completed a write, or `None` if the disk is
-    /// idle.
-    pub(crate) busy_since: Option<u64>,
+    /// The time at which the disk last became busy or completed a write, or `None` if it is idle.
+    busy_since: Option<u64>,
 }
 
 impl Disk {
@@ -28,54 +25,49 @@ impl Disk {
         self.hard_state_write = self.last_write + 1;
     }
 
-    pub(crate) fn is_hard_state_durable(&self) -> bool {
-        self.flushed >= self.hard_state_write
-    }
-}
-
-impl Common {
-    pub(crate) fn is_write_due(&self) -> bool {
-        let disk = &self.disk;
-        disk.hard_state_write > disk.last_write || disk.base.is_some() || self.log.has_unwritten()
+    /// Schedules a write because the log now starts after the snapshot `base`.
+    pub(crate) fn save_base(&mut self, base: SnapshotMeta) {
+        self.base = Some(Box::new(base));
     }
 
-    pub(crate) fn next_write(&mut self) -> Write {
-        let disk = &mut self.disk;
-        disk.last_write += 1;
-        disk.busy_since.get_or_insert(self.now.monotonic);
-        Write {
-            number: disk.last_write,
-            hard_state: HardState {
-                term: self.term,
-                vote: self.vote,
-                committed: self.committed,
-                diverged_at: self.diverged_at,
-                lost_up_to: self.lost_up_to,
-            },
-            base: disk.base.take(),
-            entries: self.log.take_unwritten(disk.last_write),
-        }
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.hard_state_write > self.last_write || self.base.is_some()
+    }
+
+    /// Returns the number of a new write, and the snapshot metadata that it must include.
+    pub(crate) fn begin_write(&mut self, now: u64) -> (u64, Option<Box<SnapshotMeta>>) {
+        self.last_write += 1;
+        self.busy_since.get_or_insert(now);
+        (self.last_write, self.base.take())
     }
 
     /// Records that all writes up to `write` are durable.
-    pub(crate) fn flushed(&mut self, write: u64) {
-        let disk = &mut self.disk;
-        let last = disk.last_write;
+    pub(crate) fn synced(&mut self, write: u64, now: u64) {
+        let last = self.last_write;
         assert!(
             write <= last,
             "write {write} was reported as durable, but the last write is {last}"
         );
-        disk.flushed = disk.flushed.max(write);
-        let is_busy = disk.flushed < last;
-        disk.busy_since = is_busy.then_some(self.now.monotonic);
-        self.log.flushed(write);
-        self.send_waiting(write);
+        self.synced = self.synced.max(write);
+        self.busy_since = (self.synced < last).then_some(now);
     }
 
-    /// Moves the start of the log to the entry after the snapshot `base`. The next write persists
-    /// the change.
-    pub(crate) fn begin_log_after(&mut self, base: SnapshotMeta) {
-        self.log.begin_after(&base);
-        self.disk.base = Some(Box::new(base));
+    /// Returns the write that makes the hard state durable, unless it has completed.
+    pub(crate) fn pending_hard_state(&self) -> Option<u64> {
+        (self.synced < self.hard_state_write).then_some(self.hard_state_write)
+    }
+
+    pub(crate) fn is_hard_state_durable(&self) -> bool {
+        self.pending_hard_state().is_none()
+    }
+
+    /// Returns whether the disk is busy and has completed no write for `timeout`.
+    pub(crate) fn is_stalled(&self, now: u64, timeout: u64) -> bool {
+        self.busy_since.is_some_and(|since| now >= since + timeout)
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.busy_since = self.busy_since.map(|time| time.wrapping_sub(now));
     }
 }

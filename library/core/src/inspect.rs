@@ -1,15 +1,16 @@
 //! Accessors, state fingerprinting and invariant checks.
 
 use alloc::boxed::Box;
-use alloc::vec;
 use core::hash::{Hash, Hasher};
+use core::mem;
 use core::time::Duration;
 
-use crate::estimator::Estimator;
+use crate::extensions::health::FailedTerms;
+use crate::extensions::timeouts::LateEntries;
+use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
-use crate::raft::{Raft, ServerState};
 use crate::random::Random;
-use crate::{Config, LogId, MemberId, Membership, Now, Outputs, Role, SnapshotMeta, State};
+use crate::{Config, LogId, MemberId, Membership, Outputs, Raft, Role, SnapshotMeta, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +48,7 @@ impl Raft {
 
     /// Wraps `body` in this replica's envelope, for a message that the caller sends by itself.
     pub fn message(&self, to: MemberId, body: Body) -> Box<Message> {
-        self.common.message(self.common.term, to, body)
+        self.common.message(to, body)
     }
 
     /// Returns the effective election timeout, which is at least the configured one.
@@ -74,7 +75,7 @@ impl Raft {
 
     /// Returns the current term.
     pub fn term(&self) -> u64 {
-        self.common.term
+        self.common.current_term
     }
 
     /// Returns the leader of the current term, if it is known.
@@ -84,23 +85,21 @@ impl Raft {
 
     /// Returns the membership in effect, which is the latest one in the log.
     pub fn membership(&self) -> &Membership {
-        self.common.log.membership()
+        self.common.membership()
     }
 
     /// Returns the committed membership, and a position that a new member must not vote below.
     pub fn committed_membership(&self) -> SnapshotMeta {
-        let mut committed = self.common.log.base_at(self.common.committed);
+        let mut committed = self.common.log.base_at(self.common.commit_index);
         // This replica may itself still lack the entries that were committed when it joined.
-        committed.position = committed
-            .position
-            .max(self.common.lost_up_to.unwrap_or_default());
+        committed.position = committed.position.max(self.lost_data.lost_up_to());
         committed
     }
 
     /// Returns whether the log lacks entries that were committed when this replica joined, or that
     /// it has acknowledged.
     pub fn lacks_entries(&self) -> bool {
-        self.common.lost_up_to > Some(self.common.log.last())
+        self.lost_data.lost_up_to() > self.common.log.last()
     }
 
     /// Returns whether this replica has a leader, and all entries that it knows to be committed.
@@ -108,13 +107,13 @@ impl Raft {
         let common = &self.common;
         common.leader.is_some()
             && !self.lacks_entries()
-            && common.committed >= common.follower.leader_committed
+            && common.commit_index >= self.follower.leader_commit()
     }
 
     /// Returns the current membership if it is committed and no change is in progress.
     pub fn settled_membership(&self) -> Option<&Membership> {
-        let is_committed = self.common.log.membership_index() <= self.common.committed;
-        let newest = self.common.log.membership();
+        let is_committed = self.common.log.membership_index() <= self.common.commit_index;
+        let newest = self.common.membership();
         (is_committed && !newest.is_joint()).then_some(newest)
     }
 
@@ -128,7 +127,7 @@ impl Raft {
                     && [own.member_id(), own.next_member_id()] == [common.config.id; 2]
             })
         };
-        votes(common.log.membership_at(common.committed)) && votes(common.log.membership())
+        votes(common.log.membership_at(common.commit_index)) && votes(common.membership())
     }
 
     /// Returns the time of the last contact with the cluster, on the monotonic clock.
@@ -148,28 +147,28 @@ impl Raft {
             ServerState::Leader(leader) => Some(leader),
             _ => None,
         };
-        let all = leader.into_iter().flat_map(|leader| &leader.progress);
-        let in_contact = all.filter(|(_, peer)| peer.is_in_contact(&self.common));
+        let all = leader.into_iter().flat_map(|leader| &leader.peers);
+        let in_contact = all.filter(|(_, peer)| peer.link.is_in_contact(&self.common));
         in_contact.map(|(&id, peer)| Follower {
             id,
             match_index: peer.match_index,
-            progress_at: peer.progress_at,
-            needs_snapshot: peer.needs_snapshot(&self.common),
-            snapshot_bytes: peer.snapshot_bytes.unwrap_or(0),
-            is_stalled: peer.is_stalled(&self.common),
-            transfer_until: peer.transfer_until,
-            election_timeout: Duration::from_nanos(peer.timeout(&self.common)),
+            progress_at: peer.link.progress_at(),
+            needs_snapshot: peer.pipeline.needs_snapshot(&self.common),
+            snapshot_bytes: peer.pipeline.snapshot_bytes(),
+            is_stalled: peer.match_index < self.last().index && peer.link.is_stalled(&self.common),
+            transfer_until: peer.link.transfer_until(),
+            election_timeout: Duration::from_nanos(peer.link.timeout(&self.common)),
         })
     }
 
     /// Returns the commit index.
     pub fn committed(&self) -> u64 {
-        self.common.committed
+        self.common.commit_index
     }
 
     /// Returns the index of the last entry applied to the state machine.
     pub fn applied(&self) -> u64 {
-        self.common.log.applied
+        self.common.last_applied
     }
 
     /// Returns the index of the last entry that is durable on this replica.
@@ -197,52 +196,38 @@ impl Raft {
     /// differ only in their timeouts. Take the pending outputs before calling this method.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let mut copy = self.clone();
-        copy.make_times_relative();
-        copy.common.now = Now::default();
-        copy.common.random = Random(0);
-        copy.common.estimator = Estimator::default();
-        copy.common.failed_terms = 0;
-        copy.common.reads.began_at = 0;
-        copy.common.out = Outputs::default();
+        copy.normalize();
         copy.hash(hasher);
     }
 
-    fn make_times_relative(&mut self) {
+    fn normalize(&mut self) {
         let common = &mut self.common;
-        let now = common.now.monotonic;
-        let mut times = vec![&mut common.last_contact, &mut common.promised_until];
-        times.extend(&mut common.election_timer.0);
-        times.extend(&mut common.heartbeat_timer.0);
-        times.extend(&mut common.disk.busy_since);
-        times.extend(&mut common.no_step_down_before);
+        let now = mem::take(&mut common.now).monotonic;
+        (common.random, common.out) = (Random(0), Outputs::default());
+        let timers = [&mut common.election_timer.0, &mut common.heartbeat_timer.0];
+        let deadlines = timers.into_iter().flatten();
+        for time in deadlines.chain([&mut common.last_contact]) {
+            *time = time.wrapping_sub(now);
+        }
+        common.disk.normalize(now);
+        common.reads.normalize();
+        common.timeouts.normalize();
+        self.promise.normalize(now);
+        self.timing.normalize(now);
+        self.failed_terms = FailedTerms::default();
         if let ServerState::Candidate(candidate) = &mut self.state {
             (candidate.request.sent, candidate.request.estimate) = (0, 0);
         }
         if let ServerState::Leader(leader) = &mut self.state {
-            leader.has_seen_late_entries = false;
-            times.push(&mut leader.committed_at);
-            times.extend(leader.probes.values_mut().map(|it| &mut it.progress_at));
-            times.push(&mut leader.no_priority_transfer_before);
-            if let Some(lag) = &mut leader.disk_lag {
-                times.push(&mut lag.since);
+            leader.late_entries = LateEntries::default();
+            leader.transfer.normalize(now);
+            leader.probes.normalize(now);
+            leader.stalls.normalize(now);
+            leader.priorities.normalize(now);
+            for peer in leader.peers.values_mut() {
+                peer.link.normalize(now);
+                peer.lease.normalize(now);
             }
-            if let Some(transfer) = &mut leader.transfer {
-                times.push(&mut transfer.until);
-            }
-            for peer in leader.progress.values_mut() {
-                times.extend([&mut peer.last_contact, &mut peer.lease_until]);
-                times.push(&mut peer.confirmed_at);
-                peer.lost_at = None;
-                (peer.estimator, peer.allowance) = Default::default();
-                peer.transfer_until = u64::from(peer.transfer_until > now);
-                // `progress_at` affects only log retention and the behavior of a leader with a
-                // stalled disk. The model checker covers neither case.
-                peer.progress_at = 0;
-                times.extend(&mut peer.advanced_at);
-            }
-        }
-        for time in times {
-            *time = time.wrapping_sub(now);
         }
     }
 
@@ -254,8 +239,8 @@ impl Raft {
     pub fn check_invariants(&self) {
         let common = &self.common;
         let (base, last) = (common.log.base().index, common.log.last().index);
-        let (committed, durable) = (common.committed, common.log.durable());
-        let applied = common.log.applied;
+        let (committed, durable) = (common.commit_index, common.log.durable());
+        let applied = common.last_applied;
         assert!(base <= committed, "base {base} > committed {committed}");
         assert!(committed <= last, "committed {committed} > last {last}");
         assert!(base <= durable, "base {base} > durable {durable}");
@@ -266,7 +251,7 @@ impl Raft {
         );
         if let ServerState::Leader(leader) = &self.state {
             assert_eq!(common.leader, Some(common.config.id));
-            for (id, peer) in &leader.progress {
+            for (id, peer) in &leader.peers {
                 let (matched, next) = (peer.match_index, peer.next_index);
                 assert!(
                     matched < next,

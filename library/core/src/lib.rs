@@ -6,18 +6,14 @@
 //!
 //! # Reading guide
 //!
-//! If you are learning Raft, start with the tour in `docs/tutorials/tour/`, which also maps Figure
-//! 2 of the [paper](https://raft.github.io/raft.pdf) to functions. Otherwise, read in this order:
+//! 1. `figure2/` has all of Figure 2 of the [paper](https://raft.github.io/raft.pdf) in four files:
+//!    `server.rs`, `election.rs`, `follower.rs` and `leader.rs`. They are enough to learn Raft, and
+//!    the tour in `docs/tutorials/tour/` walks through them.
+//! 2. `thesis/` adds membership changes, reads, snapshots, leadership transfer and pre-vote.
+//! 3. `extensions/` adds adaptive timeouts, leader health, leases, witnesses, priorities and the
+//!    handling of lost data.
 //!
-//! 1. `raft.rs`: the state, and the dispatch of inputs.
-//! 2. `election.rs`: leader election and pre-vote.
-//! 3. `leader.rs`, `replication.rs`, `progress.rs` and `follower.rs`: log replication.
-//! 4. `log.rs`, `disk.rs` and `outbox.rs`: the log and persistence.
-//! 5. `proposals.rs` and `reads.rs`: client requests.
-//! 6. `snapshot.rs`, `membership.rs`, `voter_change.rs`, `transfer.rs` and `witness.rs`: the
-//!    extensions.
-//! 7. `replacement.rs`, `removal.rs`, `lost_entries.rs` and `divergence.rs`: lost disks and former
-//!    members.
+//! `raft.rs` routes the inputs to these modules, and the other files define data types.
 //!
 //! Comments cite the paper as "Raft", and Diego Ongaro's
 //! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
@@ -28,44 +24,28 @@
 
 extern crate alloc;
 
-mod apply;
 mod backoff;
 mod chunks;
 pub mod codec;
 mod config;
 mod disk;
-mod divergence;
-mod election;
-mod estimator;
-mod follower;
+mod extensions;
+mod figure2;
 mod input;
 mod inspect;
 pub mod join;
-mod leader;
 mod log;
-mod lost_entries;
 mod membership;
 pub mod message;
 mod outbox;
 mod output;
-mod progress;
-mod proposals;
-mod queries;
 mod quorum;
 mod raft;
 mod random;
-mod reads;
-mod removal;
-mod replacement;
-mod replication;
-mod snapshot;
 mod snapshot_meta;
+mod thesis;
 mod timer;
-mod timers;
-mod transfer;
 mod types;
-mod voter_change;
-mod witness;
 
 pub use backoff::Backoff;
 pub use chunks::Chunks;
@@ -76,8 +56,8 @@ pub use inspect::Follower;
 pub use log::term_at;
 pub use message::Message;
 pub use output::*;
-pub use proposals::prefix_of;
-pub use queries::LeaderQuery;
 pub use raft::Raft;
 pub use snapshot_meta::SnapshotMeta;
+pub use thesis::proposals::prefix_of;
+pub use thesis::queries::LeaderQuery;
 pub use types::*;

@@ -23,15 +23,13 @@ pub(crate) struct Log {
     cache: Chunks,
     last: u64,
     /// The highest entry timestamp so far.
-    pub(crate) time: u64,
+    time: u64,
     /// All entries up to this index are durable. Invariant: `base.index <= durable <= last`.
     durable: u64,
     /// The writes that are not synced yet, oldest first.
     writing: VecDeque<PendingWrite>,
     /// The first index that is not yet part of a write.
     unwritten: u64,
-    /// The state machine has applied all entries up to this index.
-    pub(crate) applied: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,13 +59,11 @@ impl Restored {
 }
 
 impl Log {
-    /// Creates the log. The caller adds the memberships after the snapshot with
-    /// [`append_membership`](Self::append_membership).
     pub(crate) fn new(restored: Restored) -> Self {
         let (base, last) = (restored.base, restored.last);
         let mut cache = Chunks::default();
         cache.push_chunk(restored.tail.into());
-        Self {
+        let mut log = Self {
             terms: [[base.position].into(), restored.terms].concat(),
             terms_before: base.terms,
             memberships: [(base.position.index, base.membership)].into(),
@@ -77,8 +73,11 @@ impl Log {
             durable: last,
             writing: VecDeque::new(),
             unwritten: last + 1,
-            applied: base.position.index,
+        };
+        for entry in &restored.memberships {
+            log.append_if_membership(entry);
         }
+        log
     }
 
     /// Returns the position of the last entry included in the snapshot. The log starts after it.
@@ -138,10 +137,9 @@ impl Log {
         LogId::new(limit.index.min(self.base().index), self.base().term)
     }
 
-    /// Returns the membership in effect, which is the latest one in the log, whether or not it is
-    /// committed (Raft §6).
-    pub(crate) fn membership(&self) -> &Membership {
-        self.membership_at(u64::MAX)
+    /// Returns the timestamp for a new entry, which never decreases even if the `wall` clock does.
+    pub(crate) fn next_time(&self, wall: u64) -> u64 {
+        self.time.max(wall)
     }
 
     /// Returns the index of the latest membership.
@@ -151,16 +149,8 @@ impl Log {
 
     /// Returns the membership in effect at `index`.
     pub(crate) fn membership_at(&self, index: u64) -> &Membership {
-        let newest = self.memberships_up_to(index).last();
-        newest.unwrap_or(&self.memberships[0].1)
-    }
-
-    /// Returns the memberships up to `index`, starting with the snapshot's.
-    pub(crate) fn memberships_up_to(&self, index: u64) -> impl Iterator<Item = &Membership> {
-        let memberships = self.memberships.iter();
-        memberships
-            .filter(move |(at, _)| *at <= index)
-            .map(|(_, membership)| membership)
+        let newest = self.memberships.iter().rfind(|(at, _)| *at <= index);
+        &newest.unwrap_or(&self.memberships[0]).1
     }
 
     /// Returns the metadata for a snapshot at `index`.
@@ -177,11 +167,6 @@ impl Log {
         base.position = self.position_at(index);
         base.membership = self.membership_at(base.position.index).clone();
         base
-    }
-
-    /// Records the membership contained in the entry at `index`.
-    pub(crate) fn append_membership(&mut self, index: u64, membership: Membership) {
-        self.memberships.push((index, membership));
     }
 
     pub(crate) fn append(&mut self, entry: Entry) {
@@ -209,9 +194,16 @@ impl Log {
         }
         self.last = index;
         self.time = self.time.max(entry.time);
+        self.append_if_membership(entry);
     }
 
-    /// Removes the entry at `index` and all later entries.
+    fn append_if_membership(&mut self, entry: &Entry) {
+        if let Some(membership) = entry.membership() {
+            self.memberships.push((entry.position.index, membership));
+        }
+    }
+
+    /// Removes the entry at `index` and all later entries, and reverts any membership among them.
     pub(crate) fn truncate(&mut self, index: u64) {
         let base = self.base().index;
         assert!(
@@ -278,7 +270,7 @@ impl Log {
     }
 
     /// Records that all writes up to `number` are durable.
-    pub(crate) fn flushed(&mut self, number: u64) {
+    pub(crate) fn synced(&mut self, number: u64) {
         let count = self.writing.partition_point(|write| write.number <= number);
         for write in self.writing.drain(..count) {
             self.durable = self.durable.max(write.last);

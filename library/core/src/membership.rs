@@ -1,27 +1,11 @@
-//! Cluster membership changes by joint consensus (Raft §6; thesis, chapter 4).
-//!
-//! ```text
-//!   stable --- change of the voters ---> joint --- joint entry is committed ---> stable
-//!      ^                                 (decisions need a majority of the old and of the new voters)
-//!      +--- any other change
-//! ```
-//!
-//! A new member starts as a learner, and the leader promotes it once it has caught up. If the
-//! learner replaces an existing member, the existing member is removed in the same joint change.
-//!
-//! A membership takes effect as soon as it is appended to the log, and only one change can be in
-//! progress at a time.
+//! Queries and changes of a [`Membership`]. The protocol is in `thesis/membership`.
 
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::leader::Leader;
-use crate::progress::Progress;
-use crate::raft::{Common, Raft, ServerState};
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Change, ChangeError, Codec, Entry, EntryKind, Member, MemberId, Membership, Now, Proposal,
-    Rejection, ReplicaId, Role,
+    Change, ChangeError, Codec, Entry, EntryKind, Member, MemberId, Membership, Replacement,
+    ReplicaId, Role,
 };
 
 impl Membership {
@@ -77,6 +61,18 @@ impl Membership {
     #[doc(hidden)]
     pub fn votes(&self, id: MemberId) -> bool {
         self.voting_ids().any(|voter| voter == id)
+    }
+
+    /// Returns whether `id` is eligible to lead: it is a voter in its current or next role, and not
+    /// a witness.
+    #[doc(hidden)]
+    pub fn may_lead(&self, id: MemberId) -> bool {
+        self.votes(id) && !self.is_witness(id.replica)
+    }
+
+    /// Returns whether `id` is a witness.
+    pub fn is_witness(&self, id: ReplicaId) -> bool {
+        self.member(id).is_some_and(|member| member.witness)
     }
 
     /// Returns whether this is a joint configuration, in which decisions need majorities of both
@@ -238,154 +234,16 @@ impl Membership {
     }
 }
 
-impl Raft {
-    /// Starts a membership change whose outcome no caller waits for, such as the addition of a
-    /// joining replica. Unlike a proposal, it is accepted by a leader that is not eligible to lead.
-    ///
-    /// # Errors
-    ///
-    /// Fails if this replica is not the leader, or if the change is invalid or must be retried.
-    pub fn change_membership(&mut self, now: Now, change: Change) -> Result<(), Rejection> {
-        self.observe_time(now);
-        match &mut self.state {
-            ServerState::Leader(leader) if leader.transfer.is_none() => {
-                leader.change_membership(&mut self.common, 0, &[change])
-            }
-            ServerState::Leader(_) => Err(Rejection::Transferring),
-            _ => Err(Rejection::NoLeader),
+impl Member {
+    /// Gives this member's id to a data directory. An earlier replacement is dropped.
+    fn claim(&mut self, directory_id: u64) {
+        if *self.directory_id.get_or_insert(directory_id) != directory_id {
+            self.replacement = Some(Replacement {
+                directory_id,
+                is_promoted: false,
+            });
         }
     }
-}
-
-impl Leader {
-    // ANCHOR: may_change_membership
-    /// Returns whether the previous membership change and at least one entry from the leader's own
-    /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
-    /// single-server membership changes", raft-dev, 2015.
-    pub(crate) fn may_change_membership(&self, common: &Common) -> bool {
-        common.committed >= self.term_start.max(common.log.membership_index())
-    }
-    // ANCHOR_END: may_change_membership
-
-    /// Validates `changes` and appends the resulting membership to the log.
-    pub(crate) fn change_membership(
-        &mut self,
-        common: &mut Common,
-        number: u64,
-        changes: &[Change],
-    ) -> Result<(), Rejection> {
-        if !self.may_change_membership(common) {
-            return Err(Rejection::Change(ChangeError::InProgress));
-        }
-        let next = common.log.membership().with_changes(changes);
-        let next = next.map_err(Rejection::Change)?;
-        let checked = self.check_claims(common, changes);
-        checked
-            .and_then(|()| self.begin_change(common, number, &next))
-            .map_err(Rejection::Change)
-    }
-
-    /// Appends `next`, provided that its voters can commit.
-    pub(crate) fn begin_change(
-        &mut self,
-        common: &mut Common,
-        number: u64,
-        next: &Membership,
-    ) -> Result<(), ChangeError> {
-        if next.is_joint() {
-            self.admit_voters(common, &next.leave_joint())?;
-        }
-        self.append_membership(common, number, next);
-        Ok(())
-    }
-
-    /// Returns whether the member is in contact and has persisted all entries up to `index`.
-    pub(crate) fn has_caught_up(&self, common: &Common, id: MemberId, index: u64) -> bool {
-        let peer = self.progress.get(&id);
-        id == common.config.id || peer.is_some_and(|peer| peer.has_caught_up(common, index))
-    }
-
-    /// Appends a membership to the log, where it takes effect immediately.
-    pub(crate) fn append_membership(
-        &mut self,
-        common: &mut Common,
-        number: u64,
-        next: &Membership,
-    ) {
-        let (last, now) = (common.log.last().index, common.now.monotonic);
-        let payload = next.to_bytes();
-        let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
-        self.append(common, number, proposal);
-        for id in next.ids().filter(|id| *id != common.config.id) {
-            let progress = self.progress.entry(id);
-            progress.or_insert_with(|| Progress::new(last, now));
-        }
-        self.progress.retain(|id, _| next.contains(*id));
-        // With fewer voters, more entries and reads may now have a quorum.
-        self.commit(common);
-        self.confirm_reads(common);
-    }
-
-    // ANCHOR: continue_change
-    /// Leaves the joint configuration once it is committed. This step is postponed during a
-    /// leadership transfer, because the transfer target would lack the new membership entry, and
-    /// replicas that have the entry would not vote for the target.
-    pub(crate) fn continue_change(&mut self, common: &mut Common) {
-        if self.transfer.is_some() || !self.may_change_membership(common) {
-            return;
-        }
-        let membership = common.log.membership();
-        if membership.is_joint() {
-            let next = membership.leave_joint();
-            self.append_membership(common, 0, &next);
-        }
-    }
-    // ANCHOR_END: continue_change
-
-    /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
-    /// so a rejected change is retried at the next one. It must not block the other changes.
-    pub(crate) fn promote_members(&mut self, common: &mut Common) {
-        self.end_replacement(common);
-        let mut promotions = self.promotions(common).into_iter();
-        promotions.any(|changes| self.change_membership(common, 0, &changes).is_ok());
-    }
-
-    /// Returns the promotion changes for each learner that is awaiting promotion and has replicated
-    /// all entries that the leader had at the last heartbeat.
-    fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
-        let membership = common.log.membership();
-        let waiting = membership.members.iter().filter(|member| {
-            member.promote_when_caught_up
-                && self.has_caught_up(common, member.member_id(), self.last_at_heartbeat)
-        });
-        waiting
-            .map(|learner| membership.promotion(learner.id))
-            .collect()
-    }
-}
-
-impl Common {
-    pub(crate) fn append_entry(&mut self, entry: Entry) {
-        self.append_if_membership(&entry);
-        self.log.append(entry);
-    }
-
-    pub(crate) fn append_entries(&mut self, entries: Arc<[Entry]>) {
-        for entry in entries.iter() {
-            self.append_if_membership(entry);
-        }
-        self.log.append_all(entries);
-    }
-
-    // ANCHOR: append_if_membership
-    /// Activates the membership in `entry`, if any. A membership takes effect when it is appended,
-    /// not when it is committed (Raft §6).
-    pub(crate) fn append_if_membership(&mut self, entry: &Entry) {
-        if let Some(membership) = entry.membership() {
-            self.log.append_membership(entry.position.index, membership);
-        }
-    }
-    // ANCHOR_END: append_if_membership
 }
 
 impl Entry {
@@ -398,11 +256,4 @@ impl Entry {
         let membership = Membership::from_bytes(self.payload.clone()).ok();
         membership.filter(Membership::is_plausible)
     }
-}
-
-/// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.
-fn crc32c(payload: &[u8]) -> u32 {
-    let shift = |crc: u32| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
-    let step = |crc, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), |crc, _| shift(crc));
-    !payload.iter().fold(!0, step)
 }

@@ -1,21 +1,18 @@
-//! Outgoing messages, including those that are held back until a write is durable.
+//! Request numbers, and the messages that are held back until a write is durable.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::mem::discriminant;
 
-use crate::message::Body;
-use crate::raft::Common;
-use crate::{MemberId, Message};
+use crate::Message;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Outbox {
-    /// Messages that cannot be sent until a write is durable, each with the number of that write.
-    /// Invariant: ordered by write number.
+    /// The messages that are held back, each with its write number. Invariant: ordered by number.
     waiting: Vec<(u64, Box<Message>)>,
     /// The most recent request number. It starts at a random value, so that replies to an earlier
     /// process do not match.
-    pub(crate) last_number: u64,
+    last_number: u64,
 }
 
 impl Outbox {
@@ -32,57 +29,21 @@ impl Outbox {
         self.last_number += 1;
         self.last_number
     }
-}
 
-impl Common {
-    pub(crate) fn send(&mut self, to: MemberId, body: Body) {
-        self.send_in_term(self.term, to, body);
-    }
-
-    /// Sends a message with the given term. Only pre-vote replies use a term other than the current
-    /// one.
-    pub(crate) fn send_in_term(&mut self, term: u64, to: MemberId, body: Body) {
-        let message = self.message(term, to, body);
-        self.out.messages.push(message);
-    }
-
-    // ANCHOR: send_once_durable
-    /// Sends a message as soon as the current term, vote and installed snapshot are durable.
-    ///
-    /// Only the latest message of each kind is kept per peer, so that the queue stays bounded while
-    /// the disk is stalled.
-    pub(crate) fn send_once_durable(&mut self, to: MemberId, body: Body) {
-        let message = self.message(self.term, to, body);
-        if self.disk.is_hard_state_durable() {
-            self.out.messages.push(message);
-            return;
-        }
+    /// Holds a message back until `write` is durable. Only the latest message of each kind is kept
+    /// per peer, so that the queue stays bounded while the disk is stalled.
+    pub(crate) fn hold(&mut self, write: u64, message: Box<Message>) {
         let kind = |message: &Message| (message.to, discriminant(&message.body));
-        let waiting = &mut self.outbox.waiting;
+        let waiting = &mut self.waiting;
         waiting.retain(|(_, older)| kind(older) != kind(&message));
-        waiting.push((self.disk.hard_state_write, message));
+        waiting.push((write, message));
     }
-    // ANCHOR_END: send_once_durable
 
-    /// Sends the messages that were waiting for `write`. Messages from earlier terms are dropped,
+    /// Returns the messages that were waiting for `write`. Those from before `term` are dropped,
     /// because their contents may be out of date.
-    pub(crate) fn send_waiting(&mut self, write: u64) {
-        let (waiting, term) = (&mut self.outbox.waiting, self.term);
-        let count = waiting.partition_point(|(needed, _)| *needed <= write);
-        let durable = waiting.drain(..count).map(|(_, message)| message);
-        let current = durable.filter(|message| message.term == term);
-        self.out.messages.extend(current);
-    }
-
-    /// Wraps `body` in an envelope.
-    pub(crate) fn message(&self, term: u64, to: MemberId, body: Body) -> Box<Message> {
-        Box::new(Message {
-            cluster: self.config.cluster,
-            from: self.config.id,
-            to,
-            process: self.config.process,
-            term,
-            body,
-        })
+    pub(crate) fn release(&mut self, write: u64, term: u64) -> impl Iterator<Item = Box<Message>> {
+        let count = self.waiting.partition_point(|(needed, _)| *needed <= write);
+        let durable = self.waiting.drain(..count).map(|(_, message)| message);
+        durable.filter(move |message| message.term == term)
     }
 }

@@ -181,7 +181,7 @@ impl Pair {
             }
             8 => {
                 let number = self.random.below(self.number + 1);
-                self.log.flushed(number);
+                self.log.synced(number);
                 self.model.flushed(number);
             }
             _ => {
@@ -257,13 +257,13 @@ fn p15_sync_of_overwritten_entries_is_ignored() {
     log.truncate(2);
     log.append(entry(2, 2, 0));
     log.take_unwritten(2);
-    log.flushed(1);
+    log.synced(1);
     assert_eq!(
         log.durable(),
         1,
         "entries 2 and 3 of the first write were removed"
     );
-    log.flushed(2);
+    log.synced(2);
     assert_eq!(log.durable(), 2);
 }
 
@@ -274,7 +274,7 @@ fn p42_conflicting_snapshot_invalidates_pending_writes() {
     log.begin_after(&base_at(2, 3));
     assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
-    log.flushed(1);
+    log.synced(1);
     assert_eq!(log.durable(), 2, "the write contained a different entry 3");
 }
 
@@ -336,7 +336,7 @@ fn p57_latest_timestamp_survives_eviction() {
         ..entry(1, 1, 0)
     });
     log.take_unwritten(1);
-    log.flushed(1);
+    log.synced(1);
     log.shrink_cache(0, 1);
     assert_eq!((log.cached_from(), log.time), (2, 7));
     log.begin_after(&base_at(1, 1));
@@ -380,7 +380,7 @@ fn p73_syncs_can_be_reported_in_any_order() {
     log.append(entry(3, 1, 0));
     log.take_unwritten(3);
     for (write, durable) in [(2, 2), (1, 2), (3, 3), (2, 3)] {
-        log.flushed(write);
+        log.synced(write);
         assert_eq!(log.durable(), durable, "after write {write}");
     }
 }
@@ -392,8 +392,8 @@ fn p71_truncation_reverts_several_memberships() {
         ..Membership::default()
     };
     let mut log = with(&[1, 1, 1]);
-    log.append_membership(2, version(1));
-    log.append_membership(3, version(2));
+    log.memberships.push((2, version(1)));
+    log.memberships.push((3, version(2)));
     log.truncate(2);
-    assert_eq!(log.membership(), &version(0));
+    assert_eq!(log.membership_at(u64::MAX), &version(0));
 }

@@ -1,5 +1,5 @@
 //! The code tour maps each rule in Figure 2 of the Raft paper to an item in the core. This module
-//! checks that all of those items exist.
+//! checks that all of those items exist in the four files of `figure2`.
 
 use crate::repository::read;
 
@@ -15,7 +15,7 @@ fn exists(reference: &str) -> bool {
     let Some((file, item)) = reference.split_once("::") else {
         return false;
     };
-    let code = read(format!("library/core/src/{file}"));
+    let code = read(format!("library/core/src/figure2/{file}"));
     match item.split_once('.') {
         Some((name, field)) => has_field(&code, name, field),
         None if item.starts_with(char::is_uppercase) => code.contains(&format!("struct {item} {{")),

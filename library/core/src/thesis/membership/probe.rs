@@ -5,26 +5,42 @@
 //! *probe*, and rejects the change until a quorum of them has persisted it. Replies to heartbeats
 //! are not enough, because a replica with a full or stalled disk still sends them.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::leader::Leader;
-use crate::raft::Common;
+use super::has_caught_up;
+use crate::extensions::witness;
+use crate::figure2::leader::{Leader, member_value};
+use crate::figure2::server::Common;
 use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
+
+/// The probes of requested changes, by their new voters.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Probes(BTreeMap<Vec<MemberId>, Probe>);
+
+impl Probes {
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        for probe in self.0.values_mut() {
+            probe.progress_at = probe.progress_at.wrapping_sub(now);
+        }
+    }
+}
 
 /// The probe that all attempts at one change share.
 ///
 /// It fails after an election timeout without progress. If its request is abandoned, it expires
 /// after a second one, so that it cannot admit a later request.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(crate) struct Probe {
+struct Probe {
     index: u64,
     /// The index that a member needed in order to count as caught up at the first attempt.
     caught_up: u64,
     /// When the probe was appended, or when a voter that it waits for last made progress.
-    pub(crate) progress_at: u64,
+    progress_at: u64,
 }
 
 impl Leader {
@@ -36,40 +52,42 @@ impl Leader {
     ) -> Result<(), ChangeError> {
         let now = common.now.monotonic;
         let responsive = self
-            .progress
+            .peers
             .values()
-            .filter(|peer| peer.is_in_contact(common));
+            .filter(|peer| peer.link.is_in_contact(common));
         let election = responsive
-            .map(|peer| peer.timeout(common))
+            .map(|peer| peer.link.timeout(common))
             .fold(common.election_timeout(), u64::max);
         self.probes
+            .0
             .retain(|_, probe| now < probe.progress_at + 2 * election);
         let voters = Vec::from_iter(next.voting_ids());
         let caught_up = self
             .probes
+            .0
             .get(&voters)
-            .map_or(self.last_at_heartbeat, |it| it.caught_up);
+            .map_or(self.last_at_heartbeat, |probe| probe.caught_up);
         self.check_new_voters(common, next, caught_up)?;
 
         // From here on, any result except `Unconfirmed` ends the request, and its probe with it.
-        let probe = self.probes.remove(&voters);
-        check_quorum(next, |id| self.has_caught_up(common, id, 0))?;
-        if !self.has_possible_successor(common, next, caught_up) {
+        let probe = self.probes.0.remove(&voters);
+        check_quorum(next, |id| has_caught_up(common, &self.peers, id, 0))?;
+        if !witness::has_possible_successor(common, &self.peers, next, caught_up) {
             return Err(ChangeError::NoEligibleLeader);
         }
         let mut probe = probe.unwrap_or_else(|| self.append_probe(common));
         let Err(error) = self.check_probe(common, next, probe) else {
             return Ok(());
         };
-        let peers = voters.iter().filter_map(|id| self.progress.get(id));
+        let peers = voters.iter().filter_map(|id| self.peers.get(id));
         let lagging = peers.filter(|peer| peer.match_index < probe.index);
         probe.progress_at = lagging
-            .map(|peer| peer.progress_at.max(peer.receiving_at()))
+            .map(|peer| peer.link.progress_at().max(peer.link.receiving_at()))
             .fold(probe.progress_at, u64::max);
         if now >= probe.progress_at + election {
             return Err(error);
         }
-        self.probes.insert(voters, probe);
+        self.probes.0.insert(voters, probe);
         Err(ChangeError::Unconfirmed)
     }
 
@@ -80,8 +98,9 @@ impl Leader {
         common: &mut Common,
         matched: RangeInclusive<u64>,
     ) {
-        let has_probe = self.probes.values().any(|it| matched.contains(&it.index));
-        if has_probe && self.transfer.is_none() {
+        let mut probes = self.probes.0.values();
+        let has_probe = probes.any(|probe| matched.contains(&probe.index));
+        if has_probe && !self.transfer.is_active() {
             self.promote_members(common);
         }
     }
@@ -98,8 +117,8 @@ impl Leader {
         let wanted = caught_up.max(common.log.membership_index());
         let mut new_voters = next
             .voting_ids()
-            .filter(|id| !common.log.membership().votes(*id));
-        match new_voters.find(|id| !self.has_caught_up(common, *id, wanted)) {
+            .filter(|id| !common.membership().votes(*id));
+        match new_voters.find(|id| !has_caught_up(common, &self.peers, *id, wanted)) {
             Some(id) => Err(ChangeError::Lagging(id.replica, self.lag(common, id))),
             None => Ok(()),
         }
@@ -120,14 +139,16 @@ impl Leader {
         next: &Membership,
         probe: Probe,
     ) -> Result<(), ChangeError> {
-        let durable = self.member_value(common, common.log.durable(), |peer| peer.match_index);
+        let durable = member_value(common, &self.peers, common.log.durable(), |peer| {
+            peer.match_index
+        });
         check_quorum(next, |id| durable(id) >= probe.index)
     }
 
     /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
     fn lag(&self, common: &Common, id: MemberId) -> Option<u64> {
-        let peer = self.progress.get(&id);
-        let peer = peer.filter(|peer| peer.is_in_contact(common))?;
+        let peer = self.peers.get(&id);
+        let peer = peer.filter(|peer| peer.link.is_in_contact(common))?;
         Some(common.log.last().index - peer.match_index)
     }
 }

@@ -5,44 +5,45 @@
 //! replies with a notification.
 
 use crate::message::Body;
-use crate::raft::Common;
-use crate::{LogId, MemberId, RaftEvent};
+use crate::{LogId, MemberId, Raft, RaftEvent};
 
-impl Common {
+impl Raft {
     /// Notifies a candidate if its removal is committed. A replica that its own membership does not
     /// list is still catching up, and cannot tell.
     pub(crate) fn notify_if_removed(&mut self, candidate: MemberId) {
-        let membership = self.log.membership();
-        if self.is_removal_committed(candidate) && membership.contains(self.config.id) {
+        let membership = self.common.membership();
+        if self.is_removal_committed(candidate) && membership.contains(self.common.config.id) {
             let notice = Body::Removed {
-                committed: self.log.position_at(self.committed),
+                committed: self.common.log.position_at(self.common.commit_index),
                 is_replaced: membership.member(candidate.replica).is_some(),
             };
-            self.send(candidate, notice);
+            self.common.send(candidate, notice);
         }
     }
 
     /// Checks whether the log contains this leader's removal.
     pub(crate) fn check_own_removal(&mut self) {
-        if self.is_removal_committed(self.config.id) {
-            self.handle_removed(self.log.position_at(self.committed), false);
+        if self.is_removal_committed(self.common.config.id) {
+            let committed = self.common.log.position_at(self.common.commit_index);
+            self.handle_removed(committed, false);
         }
     }
 
     fn is_removal_committed(&self, id: MemberId) -> bool {
-        self.log.membership_index() <= self.committed && !self.log.membership().contains(id)
+        let common = &self.common;
+        common.log.membership_index() <= common.commit_index && !common.membership().contains(id)
     }
 
     /// Handles the notification of a replica whose last committed entry is `committed`, unless that
     /// entry may precede this replica's addition.
     pub(crate) fn handle_removed(&mut self, committed: LogId, is_replaced: bool) {
-        let is_outdated =
-            committed.index < self.log.membership_index() || Some(committed) < self.lost_up_to;
+        let is_outdated = committed.index < self.common.log.membership_index()
+            || committed < self.lost_data.lost_up_to();
         if is_outdated || self.is_removed {
             return;
         }
         self.is_removed = true;
-        self.out.events.push(if is_replaced {
+        self.common.report(if is_replaced {
             RaftEvent::Replaced
         } else {
             RaftEvent::Removed

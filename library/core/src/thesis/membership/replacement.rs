@@ -12,21 +12,10 @@
 //!
 //! If the cluster needs the old directory for a majority, nothing is committed.
 
-use crate::leader::Leader;
-use crate::raft::Common;
-use crate::{Change, ChangeError, Member, MemberId, Replacement};
-
-impl Member {
-    /// Gives this member's id to a data directory. An earlier replacement is dropped.
-    pub(crate) fn claim(&mut self, directory_id: u64) {
-        if *self.directory_id.get_or_insert(directory_id) != directory_id {
-            self.replacement = Some(Replacement {
-                directory_id,
-                is_promoted: false,
-            });
-        }
-    }
-}
+use super::has_caught_up;
+use crate::figure2::leader::Leader;
+use crate::figure2::server::Common;
+use crate::{Change, ChangeError, MemberId, Replacement};
 
 impl Leader {
     /// Checks that no claimed replica id belongs to a data directory that is in contact.
@@ -40,7 +29,7 @@ impl Leader {
                 |change: &_| matches!(change, Change::Claim(new) if new.replica == id.replica);
             changes.iter().any(claims)
         };
-        let mut claimed = common.log.membership().ids().filter(is_claimed);
+        let mut claimed = common.membership().ids().filter(is_claimed);
         match claimed.find(|id| !self.is_silent(common, *id)) {
             Some(id) => Err(ChangeError::StillActive(id.replica)),
             None => Ok(()),
@@ -49,8 +38,8 @@ impl Leader {
 
     /// Promotes a replacement that has caught up, or drops it if the old directory has returned.
     pub(crate) fn end_replacement(&mut self, common: &mut Common) {
-        for at in 0..common.log.membership().members.len() {
-            let membership = common.log.membership();
+        for at in 0..common.membership().members.len() {
+            let membership = common.membership();
             let member = &membership.members[at];
             let (old, Some(new)) = (member.member_id(), member.replacement) else {
                 continue;
@@ -61,9 +50,11 @@ impl Leader {
             // A delayed reply from the old directory cannot cover the entry that added the new one.
             let wanted = self.last_at_heartbeat.max(common.log.membership_index());
             let new_id = MemberId::new(old.replica, new.directory_id);
-            let replacement = if self.has_caught_up(common, old, wanted) {
+            let replacement = if has_caught_up(common, &self.peers, old, wanted) {
                 None
-            } else if self.has_caught_up(common, new_id, wanted) && self.is_silent(common, old) {
+            } else if has_caught_up(common, &self.peers, new_id, wanted)
+                && self.is_silent(common, old)
+            {
                 Some(Replacement {
                     is_promoted: true,
                     ..new
@@ -81,7 +72,7 @@ impl Leader {
     }
 
     fn is_silent(&self, common: &Common, id: MemberId) -> bool {
-        let peer = self.progress.get(&id);
-        peer.is_some_and(|peer| !peer.is_in_contact(common))
+        let peer = self.peers.get(&id);
+        peer.is_some_and(|peer| !peer.link.is_in_contact(common))
     }
 }

@@ -10,11 +10,11 @@ use core::mem;
 
 use bytes::Bytes;
 
-use crate::leader::Leader;
+use crate::extensions::leases;
+use crate::figure2::leader::{Leader, reached_by_quorum};
+use crate::figure2::server::Common;
 use crate::message::Body;
-use crate::queries::LeaderQuery;
-use crate::raft::Common;
-use crate::{MemberId, Rejection};
+use crate::{LeaderQuery, MemberId, Raft, Rejection};
 
 /// The maximum number of reads that can wait for a read index.
 const READS_MAX: usize = 1 << 16;
@@ -26,14 +26,10 @@ const ROUNDS_MAX: usize = 64;
 pub(crate) enum Reader {
     /// A read on this replica.
     Local { ticket: u64 },
-    /// A follower's [`Body::ReadIndex`] request.
-    Follower { id: MemberId, number: u64 },
-    /// A leader query ([`Body::Query`]).
-    LeaderQuery {
-        from: MemberId,
-        number: u64,
-        query: Bytes,
-    },
+    /// A follower's [`Body::ReadIndex`] request, with its number.
+    Follower(MemberId, u64),
+    /// A leader query ([`Body::Query`]), with its sender and number.
+    LeaderQuery(MemberId, u64, Bytes),
 }
 
 /// The reads that are waiting for a read index. Reads are processed in rounds. On the leader, a
@@ -46,9 +42,9 @@ pub(crate) struct Reads {
     /// The unconfirmed rounds, oldest first.
     rounds: VecDeque<Round>,
     /// The unique number of the latest round. The leader includes it in every request.
-    pub(crate) number: u64,
+    number: u64,
     /// When the latest round began.
-    pub(crate) began_at: u64,
+    began_at: u64,
     /// Whether the follower's request must be sent again.
     is_repeat_due: bool,
 }
@@ -97,146 +93,137 @@ impl Reads {
     pub(crate) fn repeat_request(&mut self) {
         self.is_repeat_due = !self.rounds.is_empty();
     }
-}
 
-impl Leader {
-    /// Handles a follower's request for a read index.
-    pub(crate) fn handle_read_index(&mut self, common: &mut Common, id: MemberId, number: u64) {
-        if self.progress.contains_key(&id) {
-            let reader = Reader::Follower { id, number };
-            common.reads.add(reader);
+    pub(crate) fn latest_round(&self) -> u64 {
+        self.number
+    }
+
+    /// Returns when the waiting reads get a round even if the previous one is still unconfirmed.
+    pub(crate) fn next_round_at(&self, common: &Common) -> Option<u64> {
+        let may_overlap = !self.waiting.is_empty() && (1..ROUNDS_MAX).contains(&self.rounds.len());
+        may_overlap.then(|| self.began_at + common.election_timeout() / ROUNDS_MAX as u64)
+    }
+
+    fn is_round_due(&self, common: &Common) -> bool {
+        match self.next_round_at(common) {
+            Some(at) => at <= common.now.monotonic,
+            None => self.rounds.is_empty() && !self.waiting.is_empty(),
         }
     }
 
+    /// See [`Raft::fingerprint`].
+    pub(crate) fn normalize(&mut self) {
+        self.began_at = 0;
+    }
+}
+
+impl Leader {
     // ANCHOR: begin_read_round
     /// Starts the next round of read confirmation if it is due. While the leader holds a valid
     /// lease, it confirms reads without a round.
     pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
         // A new leader's commit index may be stale until it has committed an entry from its own
         // term.
-        let knows_committed = common.committed >= self.term_start;
+        let knows_committed = common.commit_index >= self.term_start;
         if common.reads.waiting.is_empty() || !knows_committed {
             return;
         }
-        if self.has_lease(common) {
+        // A leadership transfer ends the lease for the rest of the term, because followers may vote
+        // for its target despite their promises.
+        let has_lease = !self.transfer.was_attempted() && leases::is_held(common, &self.peers);
+        if has_lease {
             let readers = common.reads.take_all();
-            common.report_read_index(readers, common.committed);
-        } else if common.is_read_round_due() {
-            common.add_read_round();
-            for (&peer, progress) in &self.progress {
-                progress.send_heartbeat(common, peer);
+            report_read_index(common, readers, common.commit_index);
+        } else if common.reads.is_round_due(common) {
+            add_round(common);
+            for (&to, peer) in &self.peers {
+                peer.send_heartbeat(common, to);
             }
             self.confirm_reads(common);
         }
     }
     // ANCHOR_END: begin_read_round
 
-    /// Returns whether the lease promises of a quorum are still valid (thesis §6.4.1).
-    ///
-    /// Sending TimeoutNow invalidates the lease for the rest of the term, because followers may
-    /// vote for the target of a leadership transfer despite their promises.
-    fn has_lease(&self, common: &Common) -> bool {
-        common.config.leases.is_some()
-            && self.last_transferee.is_none()
-            && common.now.monotonic
-                < self.reached_by_quorum(common, u64::MAX, |peer| peer.lease_until)
-    }
-
     /// Completes the rounds that a quorum has acknowledged.
     pub(crate) fn confirm_reads(&mut self, common: &mut Common) {
         if common.reads.rounds.is_empty() {
             return;
         }
-        let confirmed = self.reached_by_quorum(common, u64::MAX, |peer| peer.read_round);
+        let confirmed = reached_by_quorum(common, &self.peers, u64::MAX, |peer| peer.read_round);
         while let Some(round) = common.reads.take_round(confirmed) {
-            common.report_read_index(round.readers, round.index);
+            report_read_index(common, round.readers, round.index);
         }
     }
 }
 
-impl Common {
+impl Raft {
+    /// Queues a read on this replica.
     pub(crate) fn read(&mut self, ticket: u64) {
-        let rejection = if self.config.witness {
+        let common = &mut self.common;
+        let rejection = if common.config.witness {
             Rejection::Witness
-        } else if self.reads.is_full() {
+        } else if common.reads.is_full() {
             // Without a limit, pending reads would accumulate if this replica could receive
             // messages from the leader but not send any.
             Rejection::Busy
         } else {
-            return self.reads.waiting.push(Reader::Local { ticket });
+            return common.reads.waiting.push(Reader::Local { ticket });
         };
-        self.out.reads.push((ticket, Err(rejection)));
-    }
-
-    /// Returns when the waiting reads get a round even if the previous one is still unconfirmed.
-    pub(crate) fn next_read_round_at(&self) -> Option<u64> {
-        let reads = &self.reads;
-        let may_overlap =
-            !reads.waiting.is_empty() && (1..ROUNDS_MAX).contains(&reads.rounds.len());
-        may_overlap.then(|| reads.began_at + self.election_timeout() / ROUNDS_MAX as u64)
-    }
-
-    fn is_read_round_due(&self) -> bool {
-        match self.next_read_round_at() {
-            Some(at) => at <= self.now.monotonic,
-            None => self.reads.rounds.is_empty() && !self.reads.waiting.is_empty(),
-        }
-    }
-
-    fn add_read_round(&mut self) {
-        let reads = &mut self.reads;
-        (reads.number, reads.began_at) = (self.outbox.next_number(), self.now.monotonic);
-        reads.rounds.push_back(Round {
-            number: reads.number,
-            index: self.committed,
-            readers: mem::take(&mut reads.waiting),
-        });
+        common.out.reads.push((ticket, Err(rejection)));
     }
 
     /// Sends a follower's request for a read index, if a round or a retry is due.
     pub(crate) fn request_read_index(&mut self) {
-        let Some(leader) = self.leader else { return };
-        if self.is_read_round_due() {
-            self.add_read_round();
-        } else if !self.reads.is_repeat_due {
+        let common = &mut self.common;
+        let Some(leader) = common.leader else { return };
+        if common.reads.is_round_due(common) {
+            add_round(common);
+        } else if !common.reads.is_repeat_due {
             return;
         }
-        self.reads.is_repeat_due = false;
-        self.send(leader, Body::ReadIndex(self.reads.number));
-        self.schedule_heartbeat();
+        common.reads.is_repeat_due = false;
+        common.send(leader, Body::ReadIndex(common.reads.number));
+        common.schedule_heartbeat();
     }
 
     /// Completes a round and all earlier ones, whose reads also arrived before the request.
     pub(crate) fn handle_read_index_reply(&mut self, number: u64, index: u64) {
-        if self.reads.rounds.iter().any(|round| round.number == number) {
-            self.update_committed(index);
-            while let Some(round) = self.reads.take_round(number) {
-                self.report_read_index(round.readers, index);
+        let common = &mut self.common;
+        let mut rounds = common.reads.rounds.iter();
+        if rounds.any(|round| round.number == number) {
+            self.follower.update_commit_index(common, index);
+            while let Some(round) = common.reads.take_round(number) {
+                report_read_index(common, round.readers, index);
             }
         }
     }
+}
 
-    /// Delivers the read index. Each replica serves its own reads once it has applied that index.
-    fn report_read_index(&mut self, readers: Vec<Reader>, index: u64) {
-        for reader in readers {
-            match reader {
-                Reader::Local { ticket } => self.out.reads.push((ticket, Ok(index))),
-                Reader::Follower { id, number } => {
-                    self.send(id, Body::ReadIndexReply { number, index });
-                }
-                Reader::LeaderQuery {
-                    from,
-                    number,
-                    query,
-                } => self.out.queries.push(LeaderQuery {
-                    from,
-                    number,
-                    term: self.term,
-                    index,
-                    time: self.log.time.max(self.now.wall),
-                    query,
-                }),
-            }
+/// Moves the waiting reads to a new round.
+fn add_round(common: &mut Common) {
+    let reads = &mut common.reads;
+    (reads.number, reads.began_at) = (common.outbox.next_number(), common.now.monotonic);
+    reads.rounds.push_back(Round {
+        number: reads.number,
+        index: common.commit_index,
+        readers: mem::take(&mut reads.waiting),
+    });
+}
+
+/// Delivers the read index. Each replica serves its own reads once it has applied that index.
+fn report_read_index(common: &mut Common, readers: Vec<Reader>, index: u64) {
+    for reader in readers {
+        match reader {
+            Reader::Local { ticket } => common.out.reads.push((ticket, Ok(index))),
+            Reader::Follower(id, number) => common.send(id, Body::ReadIndexReply { number, index }),
+            Reader::LeaderQuery(from, number, query) => common.out.queries.push(LeaderQuery {
+                from,
+                number,
+                term: common.current_term,
+                index,
+                time: common.log.next_time(common.now.wall),
+                query,
+            }),
         }
     }
 }

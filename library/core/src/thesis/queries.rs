@@ -7,10 +7,10 @@
 
 use bytes::Bytes;
 
-use crate::MemberId;
+use crate::figure2::server::Common;
 use crate::message::Body;
-use crate::raft::{Common, Raft, ServerState};
-use crate::reads::Reader;
+use crate::thesis::reads::Reader;
+use crate::{MemberId, Raft};
 
 /// A query for the leader's state machine. The replica emits it only after a quorum has confirmed
 /// the replica's leadership in a heartbeat round that started after the query arrived.
@@ -34,8 +34,7 @@ impl Raft {
     /// Delivers the state machine's response to a query. The response is dropped unless this
     /// replica is still the leader of the term in which the query was confirmed.
     pub(crate) fn answer(&mut self, query: &LeaderQuery, answer: Option<Bytes>) {
-        let leads = matches!(self.state, ServerState::Leader(_));
-        if !leads || query.term != self.common.term {
+        if !self.is_leader() || query.term != self.common.current_term {
             return;
         }
         if query.from == self.common.config.id {
@@ -45,28 +44,22 @@ impl Raft {
             self.common.send(query.from, answer);
         }
     }
-}
 
-impl Common {
     /// Sends a query to the leader, which may be this replica.
     pub(crate) fn query_leader(&mut self, number: u64, query: Bytes) {
-        match self.leader {
-            Some(leader) if leader == self.config.id => self.queue_query(leader, number, query),
-            Some(leader) => self.send(leader, Body::Query(number, query)),
+        let common = &mut self.common;
+        match common.leader {
+            Some(leader) if leader == common.config.id => queue(common, leader, number, query),
+            Some(leader) => common.send(leader, Body::Query(number, query)),
             None => {}
         }
     }
+}
 
-    /// Queues a query on the leader for the next heartbeat round. If the leader is a witness, it
-    /// drops the query because it has no state machine. The sender then retries with the next
-    /// leader.
-    pub(crate) fn queue_query(&mut self, from: MemberId, number: u64, query: Bytes) {
-        if !self.config.witness {
-            self.reads.add(Reader::LeaderQuery {
-                from,
-                number,
-                query,
-            });
-        }
+/// Queues a query on the leader for the next heartbeat round. If the leader is a witness, it drops
+/// the query because it has no state machine. The sender then retries with the next leader.
+pub(crate) fn queue(common: &mut Common, from: MemberId, number: u64, query: Bytes) {
+    if !common.config.witness {
+        common.reads.add(Reader::LeaderQuery(from, number, query));
     }
 }

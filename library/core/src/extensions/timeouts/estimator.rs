@@ -1,11 +1,4 @@
-//! The estimator that adapts the election timeout to the network. Safety never depends on it.
-//!
-//! The leader keeps one estimate per follower and sends it with each request, so a distant member
-//! does not affect the timeouts of the others. A replica without a leader measures the replies to
-//! its vote requests. Only late messages raise an estimate, and silence never does.
-//!
-//! A leader must not set the timeout by which it is judged, so a follower limits that estimate to
-//! what its round trips to the *other* voters require. Only large messages may exceed the limit.
+//! Estimates the election timeout from round-trip times.
 //!
 //! Like TCP's estimator (RFC 6298), it at most doubles per round trip. It follows the recent
 //! maximum instead of the mean, because the delays on a lossy connection are rare and long.
@@ -23,7 +16,7 @@ const DECAY: u64 = 16_000_000_000;
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Estimator {
     /// The estimate, which may be below the configured timeout.
-    pub(crate) estimate: u64,
+    estimate: u64,
     raised_at: Option<u64>,
 }
 
@@ -49,6 +42,10 @@ impl Estimator {
         self.estimate = self.estimate.min(limit);
     }
 
+    pub(crate) fn estimate(&self) -> u64 {
+        self.estimate
+    }
+
     /// Returns the effective election timeout.
     pub(crate) fn timeout(&self, timing: Timing) -> u64 {
         self.estimate.max(timing.election_nanos())
@@ -66,8 +63,13 @@ impl Estimator {
         }
     }
 
+    /// Raises the estimate as far as one round trip could.
+    pub(crate) fn double(&mut self, timing: Timing) {
+        self.estimate = self.doubled(timing);
+    }
+
     /// Returns the limit of the next increase.
-    pub(crate) fn doubled(&self, timing: Timing) -> u64 {
+    fn doubled(&self, timing: Timing) -> u64 {
         timing
             .election_nanos()
             .max(2 * self.estimate)
@@ -101,5 +103,5 @@ fn required(now: u64, sent: u64) -> u64 {
 }
 
 #[cfg(test)]
-#[path = "tests/estimator.rs"]
+#[path = "tests.rs"]
 mod tests;

@@ -1,0 +1,137 @@
+//! Detects a leader that is in contact with a quorum, but makes no progress.
+
+use crate::extensions::health::could_take_over;
+use crate::extensions::timeouts::{STALL_TIMEOUTS, TIMEOUT_MAX};
+use crate::figure2::leader::{Peers, Progress, reached_by_quorum};
+use crate::figure2::server::Common;
+use crate::{MemberId, StepDown};
+
+/// The number of configured election timeouts after which a lagging disk counts as hung. The leader
+/// then steps down even without a successor, because its unsynced entries accumulate in memory.
+const HUNG_DISK_TIMEOUTS: u64 = 10;
+
+/// Tracks the progress of the leader's commit index and of its disk.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct StallDetector {
+    /// The time at which the commit index last advanced or the log was last fully committed.
+    committed_at: u64,
+    /// A committed index that the leader's own disk has not synced yet, and when it was recorded.
+    disk_lag: Option<(u64, u64)>,
+}
+
+impl StallDetector {
+    pub(crate) fn new(common: &Common) -> Self {
+        Self {
+            committed_at: common.now.monotonic,
+            disk_lag: None,
+        }
+    }
+
+    pub(crate) fn record_commit(&mut self, common: &Common) {
+        self.committed_at = common.now.monotonic;
+    }
+
+    /// Returns the reason for stepping down if the leader has stalled. `term_start` is the first
+    /// index of its term.
+    pub(crate) fn check(
+        &mut self,
+        common: &Common,
+        peers: &Peers,
+        term_start: u64,
+    ) -> Option<StepDown> {
+        let now = common.now.monotonic;
+        if common.commit_index == common.log.last().index {
+            self.committed_at = now;
+        }
+        let advanced_at = quorum_advanced_at(common, peers, term_start);
+        let progress_at = self.committed_at.max(advanced_at);
+        let progress_at = progress_at.min(successor_waits_since(common, peers));
+        if self.is_disk_hung(common) {
+            Some(StepDown::HungDisk)
+        } else if now >= progress_at + STALL_TIMEOUTS * common.election_timeout() {
+            Some(StepDown::NoProgress)
+        } else {
+            None
+        }
+    }
+
+    /// Records the commit index if the leader's own disk has not synced up to that index yet. The
+    /// record is cleared as soon as the disk reaches the recorded index, so that a disk that always
+    /// lags slightly is not treated as hung.
+    fn is_disk_hung(&mut self, common: &Common) -> bool {
+        let (now, durable) = (common.now.monotonic, common.log.durable());
+        self.disk_lag.take_if(|(index, _)| *index <= durable);
+        if common.commit_index > durable {
+            self.disk_lag.get_or_insert((common.commit_index, now));
+        }
+        let limit = HUNG_DISK_TIMEOUTS * common.config.timing.election_nanos();
+        self.disk_lag.is_some_and(|(_, since)| now >= since + limit)
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.committed_at = self.committed_at.wrapping_sub(now);
+        if let Some((_, since)) = &mut self.disk_lag {
+            *since = since.wrapping_sub(now);
+        }
+    }
+}
+
+/// The number of terms that this replica has led in a row without a commit.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct FailedTerms(u64);
+
+impl FailedTerms {
+    /// Returns how long a leader that steps down lets the followers elect a successor. They may be
+    /// far apart, so the delay doubles with each term that it has led in vain.
+    pub(crate) fn campaign_delay(&mut self, common: &Common, peers: &Peers) -> u64 {
+        if !followers_form_quorum(common, peers) {
+            return 0;
+        }
+        let committed_term = common.log.term_at(common.commit_index).unwrap_or(0);
+        self.0 = (self.0 + 1).min(common.current_term - committed_term);
+        let timeouts = peers.values().map(|peer| peer.link.timeout(common));
+        let longest = timeouts.fold(0, u64::max);
+        longest.saturating_mul(1 << self.0.min(16)).min(TIMEOUT_MAX)
+    }
+}
+
+/// Returns the time at which a quorum was last receiving data, or the current time if a quorum
+/// already has the next entry to commit.
+fn quorum_advanced_at(common: &Common, peers: &Peers, term_start: u64) -> u64 {
+    let now = common.now.monotonic;
+    // An entry from an earlier term cannot be committed on its own.
+    let next = term_start.max(common.commit_index + 1);
+    // Count the leader toward the quorum, except when its disk lacks the next entry and the
+    // followers form a quorum on their own. The exception exists because a different leader would
+    // then be able to commit.
+    let counts = common.log.durable() >= next || !followers_form_quorum(common, peers);
+    let own = if counts { now } else { 0 };
+    reached_by_quorum(common, peers, own, |peer| {
+        if peer.match_index >= next {
+            now
+        } else if counts {
+            peer.link.receiving_at()
+        } else {
+            // A stalled disk may also have stopped the transfer, so assume no progress.
+            peer.link.advanced_at().unwrap_or(0)
+        }
+    })
+}
+
+/// Returns the time at which an ineligible leader started waiting for its disk to read the entries
+/// that a successor needs. Returns the current time if the leader is not waiting.
+fn successor_waits_since(common: &Common, peers: &Peers) -> u64 {
+    let waits = |id: MemberId, peer: &Progress| {
+        could_take_over(common, id, peer) && peer.is_fetching() && !common.is_eligible_to_lead()
+    };
+    let waiting = peers.iter().filter(|(id, peer)| waits(**id, peer));
+    let since = waiting.map(|(_, peer)| peer.link.progress_at()).min();
+    since.unwrap_or(common.now.monotonic)
+}
+
+fn followers_form_quorum(common: &Common, peers: &Peers) -> bool {
+    let is_in_contact = |peer: &Progress| peer.link.is_in_contact(common);
+    let membership = common.membership();
+    membership.has_quorum_of(|id| peers.get(&id).is_some_and(is_in_contact))
+}

@@ -1,0 +1,80 @@
+//! Lease reads, which need no round of heartbeats (thesis §6.4.1).
+//!
+//! With each reply, a follower promises not to vote for another candidate for a limited time. While
+//! the promises of a quorum are valid, no other leader can exist. This is the only part of the
+//! algorithm whose safety depends on clocks; see [`Leases`].
+
+use crate::Leases;
+use crate::config::nanos;
+use crate::figure2::leader::{Peers, reached_by_quorum};
+use crate::figure2::server::Common;
+
+/// A follower's promise to vote only for the target of a leadership transfer.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Promise {
+    until: u64,
+}
+
+impl Promise {
+    /// Assumes the longest promise, because the replica may have made one before it restarted.
+    pub(crate) fn at_startup(common: &Common) -> Self {
+        let until = common.now.monotonic + longest(common);
+        Self { until }
+    }
+
+    /// Extends the promise for a reply to the leader, and returns its duration in nanoseconds.
+    pub(crate) fn extend(&mut self, common: &Common) -> u64 {
+        let duration = longest(common).min(common.config.timing.election_nanos());
+        self.until = self.until.max(common.now.monotonic + duration);
+        duration
+    }
+
+    pub(crate) fn is_binding(&self, common: &Common) -> bool {
+        common.now.monotonic < self.until
+    }
+
+    /// Returns the earliest time from now on at which the promise is not binding.
+    pub(crate) fn expires_at(&self, common: &Common) -> u64 {
+        self.until.max(common.now.monotonic)
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.until = self.until.saturating_sub(now);
+    }
+}
+
+/// The leader's view of one follower's promise.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Lease {
+    /// The time at which the promise expires, on the leader's clock.
+    until: u64,
+}
+
+impl Lease {
+    /// Records the `promise` in the reply to a request that was `sent` at that time.
+    pub(crate) fn extend(&mut self, common: &Common, sent: u64, promise: u64) {
+        if let Some(Leases { longest, drift }) = common.config.leases {
+            // A lease counts from the send time, because the reply may have been delayed.
+            let promised_until = sent + promise.min(nanos(longest));
+            self.until = self.until.max(promised_until.saturating_sub(nanos(drift)));
+        }
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.until = self.until.saturating_sub(now);
+    }
+}
+
+/// Returns whether the promises of a quorum are still valid.
+pub(crate) fn is_held(common: &Common, peers: &Peers) -> bool {
+    common.config.leases.is_some()
+        && common.now.monotonic
+            < reached_by_quorum(common, peers, u64::MAX, |peer| peer.lease.until)
+}
+
+fn longest(common: &Common) -> u64 {
+    let leases = common.config.leases;
+    leases.map_or(0, |leases| nanos(leases.longest))
+}

@@ -1,0 +1,163 @@
+//! Handles a replica that has lost entries after acknowledging them, which Raft assumes never
+//! happens.
+//!
+//! # Lost entries
+//!
+//! If a data directory is restored from an old copy, or a disk loses synced writes, committed
+//! entries may no longer be on a majority:
+//!
+//! ```text
+//!   1   entries 1-9, all committed, leader
+//!   2   entries 1-5, lagging
+//!   3   entries 1-9, then restored from a copy with entries 1-5
+//! ```
+//!
+//! If replica 1 failed now, the others could elect a leader that lacks entries 6-9. The leader
+//! therefore sends each follower the index that the follower has acknowledged in this term. A
+//! follower with a shorter log persists that position, and votes as if it still had the entries.
+//!
+//! # Divergence
+//!
+//! If the leader fails before replica 3 has received that index, the loss goes undetected, and
+//! replica 2 may be elected and append another entry 6. Replica 1 then has the only copy of entries
+//! 6-9, and must not truncate its log. It persists the divergence and stops participating in the
+//! cluster, even after a restart. The same check applies to snapshots, whose metadata lists the
+//! first entry of each recent term.
+
+use core::iter;
+
+use crate::figure2::leader::Progress;
+use crate::figure2::server::Common;
+use crate::message::AppendEntries;
+use crate::{HardState, LogId, MemberId, RaftEvent, SnapshotMeta};
+
+/// The data loss that this replica has detected. See [`HardState`] for the fields.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct LostData {
+    lost_up_to: Option<LogId>,
+    diverged_at: Option<LogId>,
+}
+
+impl LostData {
+    pub(crate) fn new(hard_state: &HardState) -> Self {
+        Self {
+            lost_up_to: hard_state.lost_up_to,
+            diverged_at: hard_state.diverged_at,
+        }
+    }
+
+    /// Returns a hard state with only this extension's fields.
+    pub(crate) fn hard_state(&self) -> HardState {
+        HardState {
+            lost_up_to: self.lost_up_to,
+            diverged_at: self.diverged_at,
+            ..HardState::default()
+        }
+    }
+
+    /// Records the loss that a request reveals. Returns `false` if the logs have diverged.
+    pub(crate) fn check_request(&mut self, common: &mut Common, request: &AppendEntries) -> bool {
+        let positions = request.entries.iter().map(|entry| entry.position);
+        let is_consistent = self.check(common, iter::once(request.prev).chain(positions));
+        if is_consistent {
+            self.update_lost(common, request.acknowledged, request.committed);
+        }
+        is_consistent
+    }
+
+    /// Returns `false` if a snapshot has diverged from the committed entries.
+    pub(crate) fn check_snapshot(&mut self, common: &mut Common, base: &SnapshotMeta) -> bool {
+        // If the last committed entry matches, so do all earlier entries (Log Matching, Raft §5.3).
+        let at_committed = base.position_at(common.commit_index);
+        self.check(common, iter::once(base.position).chain(at_committed))
+    }
+
+    /// Records the first of the leader's positions that conflicts with a committed entry, and
+    /// returns `true` if there is none.
+    fn check(&mut self, common: &mut Common, mut positions: impl Iterator<Item = LogId>) -> bool {
+        let committed = common.log.base().index..=common.commit_index;
+        let conflicts = |at: &LogId| committed.contains(&at.index) && !common.log.contains(*at);
+        let Some(at) = positions.find(conflicts) else {
+            return true;
+        };
+        self.diverged_at = Some(at);
+        common.disk.save_hard_state();
+        false
+    }
+
+    /// Compares the log with the index that this replica has acknowledged to the current leader.
+    ///
+    /// The leader's next request corrects a forged index. It cannot lower the position at which
+    /// this replica joined, because that was `committed` before the first acknowledgment.
+    fn update_lost(&mut self, common: &mut Common, acknowledged: Option<u64>, committed: u64) {
+        let term = common.current_term;
+        let by_this_leader = acknowledged.map(|index| LogId::new(index, term));
+        let is_superseded =
+            |at: &LogId| acknowledged.is_some() && at.term == term && at.index > committed;
+        let lost_up_to = by_this_leader.max(self.lost_up_to.filter(|at| !is_superseded(at)));
+        let lost_up_to = lost_up_to.filter(|at| *at > common.log.last());
+        if lost_up_to == self.lost_up_to {
+            return;
+        }
+        self.lost_up_to = lost_up_to;
+        common.disk.save_hard_state();
+        if let Some(at) = lost_up_to {
+            // The vote of this term may be lost too. Recording a vote for the leader is harmless.
+            common.voted_for = common.voted_for.or(common.leader);
+            common.report(RaftEvent::LostEntries(common.config.id.replica, at));
+        }
+    }
+
+    /// Reports a divergence once it is durable.
+    pub(crate) fn report_divergence(&self, common: &mut Common) {
+        if let (Some(at), true) = (self.diverged_at, common.disk.is_hard_state_durable()) {
+            common.report(RaftEvent::ClusterLostEntries(at));
+        }
+    }
+
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.diverged_at.is_some()
+    }
+
+    /// Returns the position of the last lost entry, or the start of the log if none was lost.
+    pub(crate) fn lost_up_to(&self) -> LogId {
+        self.lost_up_to.unwrap_or_default()
+    }
+}
+
+/// What one follower has acknowledged to the leader. It is retained when the follower restarts.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Acknowledged {
+    /// The highest acknowledged index among the entries of this term.
+    index: Option<u64>,
+    /// The follower's process id, according to its latest message.
+    process: Option<u64>,
+}
+
+impl Acknowledged {
+    /// Records an acknowledgment. The leader relies only on those from `term_start` on, because
+    /// entries from earlier terms are not committed by counting replicas.
+    pub(crate) fn record(&mut self, index: u64, term_start: u64) {
+        self.index = self.index.max((index >= term_start).then_some(index));
+    }
+
+    /// Records the sender of a message, and returns whether the follower has restarted.
+    pub(crate) fn is_new_process(&mut self, process: u64) -> bool {
+        let previous = self.process.replace(process);
+        previous.is_some_and(|previous| previous != process)
+    }
+
+    pub(crate) fn index(&self) -> Option<u64> {
+        self.index
+    }
+}
+
+/// Emits an event if the `hint` of a rejection shows that a follower no longer has an entry that it
+/// acknowledged in this term.
+pub(crate) fn report_loss(common: &mut Common, id: MemberId, peer: &Progress, hint: LogId) {
+    let index = peer.acknowledged.index.unwrap_or(0);
+    let at = LogId::new(index, common.current_term);
+    if index > peer.match_index && at > hint {
+        common.report(RaftEvent::LostEntries(id.replica, at));
+    }
+}

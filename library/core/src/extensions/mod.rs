@@ -1,0 +1,11 @@
+//! Optional features, and the handling of faults that the paper and the thesis do not cover.
+//!
+//! Each extension keeps its state in types with private fields, and a function of Figure 2 calls it
+//! in at most one line.
+
+pub(crate) mod health;
+pub(crate) mod leases;
+pub(crate) mod lost_data;
+pub(crate) mod priority;
+pub(crate) mod timeouts;
+pub(crate) mod witness;

@@ -1,0 +1,59 @@
+//! Leadership priorities: the leader transfers leadership to a voter with a higher priority.
+
+use crate::extensions::health::could_take_over;
+use crate::figure2::leader::{Peers, Progress};
+use crate::figure2::server::Common;
+use crate::{Member, ReplicaId};
+
+/// The number of election timeouts that a leader waits after its election and after each attempt,
+/// because the preferred voter may be the previous leader, which has just failed.
+const INTERVAL_TIMEOUTS: u64 = 10;
+
+/// Limits how often a leader transfers leadership because of a priority.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Priorities {
+    no_transfer_before: u64,
+}
+
+impl Priorities {
+    pub(crate) fn new(common: &Common) -> Self {
+        let interval = INTERVAL_TIMEOUTS * common.election_timeout();
+        Self {
+            no_transfer_before: common.now.monotonic + interval,
+        }
+    }
+
+    /// Returns the voter with the highest priority above the leader's, if a transfer is due. The
+    /// voter must be healthy and have the entries up to `caught_up`.
+    pub(crate) fn take_successor(
+        &mut self,
+        common: &Common,
+        peers: &Peers,
+        caught_up: u64,
+    ) -> Option<ReplicaId> {
+        if common.now.monotonic < self.no_transfer_before {
+            return None;
+        }
+        let membership = common.membership();
+        let own = membership.member(common.config.id.replica);
+        let own_priority = own.map_or(0, |member| member.priority);
+        let is_better = |member: &&Member| {
+            let id = member.member_id();
+            let is_ready = |peer: &Progress| {
+                could_take_over(common, id, peer)
+                    && !peer.health.is_slow()
+                    && peer.match_index >= caught_up
+            };
+            member.priority > own_priority && peers.get(&id).is_some_and(is_ready)
+        };
+        let better = membership.members.iter().filter(is_better);
+        let best = better.max_by_key(|member| member.priority)?;
+        *self = Self::new(common);
+        Some(best.id)
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.no_transfer_before = self.no_transfer_before.saturating_sub(now);
+    }
+}

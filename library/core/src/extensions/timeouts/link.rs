@@ -1,0 +1,238 @@
+//! The leader's measurements of the links to its followers.
+
+use super::estimator::{Estimator, ROUND_TRIPS};
+use crate::figure2::leader::{Peers, reached_by_quorum};
+use crate::figure2::server::Common;
+use crate::message::{Body, Stamp};
+use crate::{Entry, Message, Now};
+
+/// The number of election timeouts after which replication without progress counts as stalled.
+pub(crate) const STALL_TIMEOUTS: u64 = 5;
+/// The lowest supported bandwidth to a follower, in bytes per second.
+const BANDWIDTH_MIN: u64 = 16 << 10;
+
+/// The link to one follower. All times are on the leader's monotonic clock.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Link {
+    estimator: Estimator,
+    /// See [`Stamp::allowance`].
+    allowance: Estimator,
+    /// The arrival time of the follower's latest reply.
+    last_contact: u64,
+    /// The send time of the most recent request that the follower has replied to.
+    confirmed_at: u64,
+    /// The send time of the most recent request whose reply advanced the match index.
+    advanced_at: Option<u64>,
+    /// The time at which the match index last advanced or the follower reconnected.
+    progress_at: u64,
+    /// When the oldest data in flight would arrive at the lowest supported bandwidth. A follower
+    /// acknowledges only whole messages, so it is assumed to make progress until then.
+    transfer_until: u64,
+    /// When data was first lost since the follower last made progress. Data that must still be
+    /// resent an election timeout later gets no transfer time, because the link may drop all large
+    /// messages.
+    lost_at: Option<u64>,
+}
+
+impl Link {
+    /// Creates a link to a follower that counts as being in contact at `now`.
+    pub(crate) fn new(now: u64) -> Self {
+        Self {
+            last_contact: now,
+            confirmed_at: now,
+            progress_at: now,
+            ..Self::default()
+        }
+    }
+
+    /// Creates a link for a new leader, which starts from the estimate that it had as a candidate.
+    pub(crate) fn with_estimate(common: &Common) -> Self {
+        Self {
+            estimator: Estimator::new(common.timeouts.estimate()),
+            ..Self::new(common.now.monotonic)
+        }
+    }
+
+    /// Returns the link after the follower has restarted. Its round trips remain valid.
+    pub(crate) fn restarted(&self) -> Self {
+        Self {
+            estimator: self.estimator,
+            last_contact: self.last_contact,
+            ..Self::new(self.confirmed_at)
+        }
+    }
+
+    /// Returns the stamp for a new request.
+    pub(crate) fn next_stamp(&self, common: &mut Common) -> Stamp {
+        Stamp {
+            number: common.outbox.next_number(),
+            sent: common.now.monotonic,
+            round: common.reads.latest_round(),
+            estimate: self.estimator.estimate(),
+            allowance: self.allowance.estimate(),
+        }
+    }
+
+    /// Records a reply to a request that was `sent` at that time. Even a late reply is a contact.
+    pub(crate) fn record_reply(&mut self, common: &Common, sent: u64) {
+        let now = common.now.monotonic;
+        if !self.is_in_contact(common) {
+            // The follower has just reconnected, so give it time to make progress.
+            (self.progress_at, self.lost_at) = (now, None);
+        }
+        self.estimator.skip_first_round_trip(now);
+        // A reply that was overtaken has waited for the disk, and not for the network.
+        if sent > self.confirmed_at {
+            self.estimator.raise(now, sent, common.config.timing);
+            self.estimator.lower(now, sent, sent - self.confirmed_at);
+            let transfer = self.transfer_until.saturating_sub(now);
+            let explained = self.estimator.estimate().min(transfer);
+            self.allowance.adopt(explained, sent - self.confirmed_at);
+            self.confirmed_at = sent;
+        }
+        self.last_contact = now;
+    }
+
+    /// Records that `bytes` were sent while no other data was in flight.
+    pub(crate) fn begin_transfer(&mut self, common: &Common, bytes: usize) {
+        let (now, timeout) = (common.now.monotonic, self.timeout(common));
+        if self.lost_at.is_none_or(|at| now < at + timeout) {
+            self.transfer_until = now + transfer_time(bytes);
+        }
+    }
+
+    /// Records that the follower has received data, and that `bytes` are the next to arrive.
+    pub(crate) fn continue_transfer(&mut self, common: &Common, bytes: usize) {
+        self.lost_at = None;
+        self.transfer_until = common.now.monotonic + transfer_time(bytes);
+    }
+
+    /// Records that a request that was `sent` at that time has advanced the match index.
+    pub(crate) fn record_advance(&mut self, common: &Common, sent: u64, next_bytes: usize) {
+        self.advanced_at = self.advanced_at.max(Some(sent));
+        self.progress_at = common.now.monotonic;
+        self.continue_transfer(common, next_bytes);
+    }
+
+    /// Records that recent messages may have been lost.
+    pub(crate) fn record_loss(&mut self, common: &Common, is_data_in_flight: bool) {
+        let now = common.now.monotonic;
+        if is_data_in_flight {
+            self.lost_at.get_or_insert(now);
+        }
+        self.transfer_until = self.transfer_until.min(now);
+    }
+
+    /// Returns the follower's effective election timeout, in nanoseconds.
+    pub(crate) fn timeout(&self, common: &Common) -> u64 {
+        self.estimator.timeout(common.config.timing)
+    }
+
+    /// Returns the recent maximum of the round-trip time, in nanoseconds.
+    pub(crate) fn round_trip(&self) -> u64 {
+        self.estimator.estimate() / ROUND_TRIPS
+    }
+
+    /// Returns whether the follower has replied within the last election timeout.
+    pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
+        common.now.monotonic < self.last_contact + self.timeout(common)
+    }
+
+    /// Returns whether the follower is in contact, or a transfer may explain its silence. A large
+    /// message can fill a router's queue, which then drops the heartbeats.
+    fn may_be_reachable(&self, common: &Common) -> bool {
+        let limit = self.last_contact + STALL_TIMEOUTS * self.timeout(common);
+        self.is_in_contact(common) || common.now.monotonic < self.transfer_until.min(limit)
+    }
+
+    /// Returns whether the follower has made no progress for a long time.
+    pub(crate) fn is_stalled(&self, common: &Common) -> bool {
+        let since = self.progress_at.max(self.transfer_until);
+        common.now.monotonic >= since + STALL_TIMEOUTS * self.timeout(common)
+    }
+
+    /// Returns the last time at which the follower may have been receiving data.
+    pub(crate) fn receiving_at(&self) -> u64 {
+        self.transfer_until.min(self.last_contact)
+    }
+
+    pub(crate) fn confirmed_at(&self) -> u64 {
+        self.confirmed_at
+    }
+
+    pub(crate) fn advanced_at(&self) -> Option<u64> {
+        self.advanced_at
+    }
+
+    pub(crate) fn progress_at(&self) -> u64 {
+        self.progress_at
+    }
+
+    pub(crate) fn transfer_until(&self) -> u64 {
+        self.transfer_until
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint). `progress_at` is omitted, because it
+    /// matters only with stalled disks and lost entries, which the model checker does not cover.
+    pub(crate) fn normalize(&mut self, now: u64) {
+        *self = Self {
+            last_contact: self.last_contact.wrapping_sub(now),
+            confirmed_at: self.confirmed_at.wrapping_sub(now),
+            advanced_at: self.advanced_at.map(|time| time.wrapping_sub(now)),
+            transfer_until: u64::from(self.transfer_until > now),
+            ..Self::default()
+        };
+    }
+}
+
+/// Raises the timeouts, once per term, if large entries arrive from an earlier leader. They may
+/// have filled a queue and delayed its heartbeats, which would recur when they are proposed again.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct LateEntries {
+    has_raised: bool,
+}
+
+impl LateEntries {
+    pub(crate) fn detect(&mut self, common: &Common, peers: &mut Peers, message: &Message) {
+        let Body::AppendEntries(request) = &message.body else {
+            return;
+        };
+        let bytes = request.entries.iter().map(Entry::bytes).sum();
+        let is_large = transfer_time(bytes) > common.election_timeout();
+        if message.term < common.current_term && is_large && !self.has_raised {
+            self.has_raised = true;
+            for link in peers.values_mut().map(|peer| &mut peer.link) {
+                link.estimator.double(common.config.timing);
+                link.allowance = link.estimator;
+            }
+        }
+    }
+}
+
+/// Excludes a pause of this process from the round-trip times. A running leader has an input in
+/// every heartbeat interval, so a gap of an election timeout is not caused by the network.
+pub(crate) fn detect_pause(common: &Common, peers: &mut Peers, now: Now) {
+    if now.monotonic >= common.now.monotonic + common.config.timing.election_nanos() {
+        for peer in peers.values_mut() {
+            peer.link.estimator.skip_round_trip(now.monotonic);
+        }
+    }
+}
+
+/// Returns the estimate for the nearest quorum that may be reachable, or `None` if there is none.
+pub(crate) fn estimate_for_quorum(common: &Common, peers: &Peers) -> Option<u64> {
+    // A quorum selects the highest values, so negate the estimates.
+    let negated = reached_by_quorum(common, peers, u64::MAX, |peer| {
+        if peer.link.may_be_reachable(common) {
+            !peer.link.estimator.estimate()
+        } else {
+            0
+        }
+    });
+    (negated > 0).then_some(!negated)
+}
+
+/// Returns the nanoseconds that `bytes` take at the lowest supported bandwidth.
+fn transfer_time(bytes: usize) -> u64 {
+    bytes as u64 * (1_000_000_000 / BANDWIDTH_MIN)
+}

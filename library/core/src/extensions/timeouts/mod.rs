@@ -1,0 +1,137 @@
+//! Adaptive timeouts: the election timeout follows the network. Safety never depends on it.
+//!
+//! The leader keeps one estimate per follower ([`Link`]) and sends it with each request, so a
+//! distant member does not affect the timeouts of the others. A replica without a leader measures
+//! the replies to its vote requests. Only late messages raise an estimate, and silence never does.
+//!
+//! A leader must not set the timeout by which it is judged, so a follower limits that estimate to
+//! what its round trips to the *other* voters require. Only large messages may exceed the limit.
+//!
+//! After a reported crash of the leader, the timeout only has to cover an election.
+
+mod estimator;
+mod link;
+mod source;
+
+pub(crate) use estimator::TIMEOUT_MAX;
+pub(crate) use link::{LateEntries, Link, STALL_TIMEOUTS, detect_pause, estimate_for_quorum};
+pub(crate) use source::TimingSource;
+
+use crate::figure2::server::Common;
+use crate::message::Stamp;
+use crate::{MemberId, Timing};
+use estimator::{Estimator, ROUND_TRIPS};
+
+/// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
+/// leader quickly after a long partition.
+const DOUBLINGS_MAX: u32 = 2;
+/// The factor by which the configured election timeout is reduced after a reported crash.
+const CRASH_SPEEDUP: u64 = 10;
+/// The same factor for the delay of the first candidate, which is 2 ms by default.
+const DETECTION_SPEEDUP: u64 = 200;
+
+/// This replica's election timeout. All values are in nanoseconds.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Timeouts {
+    /// The delay to the leader or, on the leader, to a quorum.
+    estimator: Estimator,
+    /// See [`Input::PeerRoundTrip`](crate::Input::PeerRoundTrip).
+    peer_round_trip: Option<u64>,
+    /// The number of term changes since there was last a leader.
+    leaderless_terms: u32,
+    /// The last leader if it has crashed, and the time until which elections are retried quickly.
+    crash: Option<(MemberId, u64)>,
+}
+
+impl Timeouts {
+    pub(crate) fn record_new_term(&mut self) {
+        self.leaderless_terms = self.leaderless_terms.saturating_add(1);
+    }
+
+    pub(crate) fn record_leader(&mut self) {
+        (self.leaderless_terms, self.crash) = (0, None);
+    }
+
+    /// Records a request from the leader. `newest` is its stamp unless it was overtaken, and
+    /// `elapsed` is the time since the previous request.
+    pub(crate) fn follow_leader(&mut self, newest: Option<Stamp>, elapsed: u64) {
+        self.record_leader();
+        if let Some(stamp) = newest {
+            let round_trip = self.peer_round_trip.unwrap_or(u64::MAX);
+            self.estimator.adopt(stamp.estimate, elapsed);
+            self.estimator.limit(round_trip, stamp.allowance);
+        }
+    }
+
+    /// Adopts the estimate of a candidate, whose first heartbeat takes a round trip to arrive.
+    pub(crate) fn follow_candidate(&mut self, estimate: u64) {
+        self.estimator.adopt(estimate, 0);
+    }
+
+    /// Measures the reply to a vote request that was `sent` at that time.
+    pub(crate) fn measure_vote(&mut self, timing: Timing, now: u64, sent: u64) {
+        self.estimator.raise(now, sent, timing);
+    }
+
+    pub(crate) fn set_estimate(&mut self, estimate: u64) {
+        self.estimator = Estimator::new(estimate);
+    }
+
+    pub(crate) fn set_peer_round_trip(&mut self, round_trip: u64) {
+        self.peer_round_trip = Some(round_trip);
+    }
+
+    /// Returns the timeout that the round trips require, which may be below the configured one.
+    pub(crate) fn estimate(&self) -> u64 {
+        self.estimator.estimate()
+    }
+
+    /// Returns the effective election timeout, which is at least the configured one.
+    pub(crate) fn effective(&self, timing: Timing) -> u64 {
+        self.with_backoff(self.estimator.timeout(timing))
+    }
+
+    /// Returns the timeout for the election timer, which is shorter after a crash.
+    pub(crate) fn next_election(&self, timing: Timing, now: u64) -> u64 {
+        if self.crashed_leader(now).is_none() {
+            return self.effective(timing);
+        }
+        let minimum = timing.election_nanos().div_ceil(CRASH_SPEEDUP);
+        self.with_backoff(self.estimate().max(minimum))
+    }
+
+    /// Returns the last leader if its crash was reported recently.
+    pub(crate) fn crashed_leader(&self, now: u64) -> Option<MemberId> {
+        let (leader, until) = self.crash?;
+        (now < until).then_some(leader)
+    }
+
+    /// If several terms pass without a leader, elections are probably taking longer than the
+    /// timeout, and candidates are interrupting each other. The timeout then doubles with each
+    /// term.
+    fn with_backoff(&self, timeout: u64) -> u64 {
+        let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
+        (timeout << doublings).min(TIMEOUT_MAX).max(timeout)
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self) {
+        self.estimator = Estimator::default();
+    }
+}
+
+/// Schedules an election after the crash of `leader`, at `start` or later. The voters take turns by
+/// ID, one round trip apart, to avoid a split vote. The first one waits briefly for the others to
+/// detect the crash.
+pub(crate) fn schedule_early_election(common: &mut Common, leader: MemberId, start: u64) {
+    common.timeouts.crash = Some((leader, start + common.election_timeout()));
+    let (members, timing) = (common.membership(), common.config.timing);
+    let is_eligible = common.is_eligible_to_lead();
+    let is_earlier = |id: &MemberId| {
+        *id != leader && members.may_lead(*id) && (*id < common.config.id || !is_eligible)
+    };
+    let rank = members.voting_ids().filter(is_earlier).count() as u64;
+    let turn = common.timeouts.next_election(timing, start) / ROUND_TRIPS;
+    let detection = timing.election_nanos() / DETECTION_SPEEDUP;
+    common.election_timer.start(start + detection + rank * turn);
+}

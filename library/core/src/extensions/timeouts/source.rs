@@ -1,0 +1,65 @@
+//! Changes of the configured timeouts at run time.
+
+use core::mem;
+
+use crate::Timing;
+use crate::figure2::server::Common;
+
+/// Selects the cluster-wide timeouts from the membership, or this replica's own if it has none.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct TimingSource {
+    own: Timing,
+    cluster: Option<Timing>,
+    /// The end of the grace period that follows a change, in which the leader does not step down.
+    grace_until: u64,
+}
+
+impl TimingSource {
+    pub(crate) fn new(own: Timing) -> Self {
+        Self {
+            own,
+            cluster: None,
+            grace_until: 0,
+        }
+    }
+
+    /// Sets this replica's own timeouts, unless they are invalid.
+    pub(crate) fn set_own(&mut self, common: &mut Common, timing: Timing) {
+        if timing.check().is_ok() {
+            self.own = timing;
+            self.apply(common, timing);
+        }
+    }
+
+    /// Applies the timeouts of the membership in effect, if they have changed.
+    pub(crate) fn follow_membership(&mut self, common: &mut Common) {
+        let cluster = common.membership().timing;
+        if mem::replace(&mut self.cluster, cluster) != cluster {
+            self.apply(common, cluster.unwrap_or(self.own));
+        }
+    }
+
+    pub(crate) fn is_in_grace_period(&self, now: u64) -> bool {
+        now < self.grace_until
+    }
+
+    /// Changes the timeouts and restarts the timers.
+    ///
+    /// If the election timeout is shortened, the leader needs a grace period, because the followers
+    /// have so far replied only at the old heartbeat interval.
+    fn apply(&mut self, common: &mut Common, timing: Timing) {
+        let by_old_timing = common.last_contact + common.config.timing.election_nanos();
+        let by_new_timing = common.now.monotonic + timing.election_nanos();
+        self.grace_until = by_old_timing.min(by_new_timing);
+        common.config.timing = timing;
+        if common.election_timer.0.is_some() {
+            common.reset_election_timer();
+        }
+        common.schedule_heartbeat();
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.grace_until = self.grace_until.saturating_sub(now);
+    }
+}

@@ -1,0 +1,97 @@
+//! Witnesses: voters without a state machine.
+//!
+//! A witness keeps committed entries until they are durable on enough full replicas that every
+//! majority includes at least one of those replicas. The witness then discards the entries without
+//! taking a snapshot, so it stores little more than its vote and the most recent entries.
+//!
+//! A witness is elected only if no other replica has an equally up-to-date log. Once elected, the
+//! witness brings the other replicas up to date and transfers leadership to a full replica (see
+//! `thesis/transfer.rs`).
+
+use alloc::vec::Vec;
+
+use crate::figure2::leader::{Peers, member_value};
+use crate::figure2::server::Common;
+use crate::message::Body;
+use crate::thesis::membership::has_caught_up;
+use crate::thesis::snapshot;
+use crate::{EntryKind, LogId, MemberId, Membership, Proposal};
+
+/// The index up to which a follower may discard its entries, which is zero unless it is a witness.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Compaction(u64);
+
+impl Compaction {
+    pub(crate) fn index(&self) -> u64 {
+        self.0
+    }
+}
+
+/// Computes the index up to which each witness may discard its entries. The index is sent with the
+/// next AppendEntries request.
+///
+/// The index does not depend on the witness's acknowledgments, because a witness with a full disk
+/// cannot persist a new term and therefore cannot acknowledge any entries to a new leader.
+pub(crate) fn update_compactions(common: &Common, peers: &mut Peers) {
+    let members = common.membership();
+    let durable = member_value(common, peers, common.log.durable(), |peer| peer.match_index);
+    let kept_by_others = members.reached_by_enough_full_replicas(durable);
+    for (id, peer) in peers {
+        if members.is_witness(id.replica) {
+            peer.compaction = Compaction(kept_by_others.min(common.commit_index));
+        }
+    }
+}
+
+/// On a witness, discards the entries up to `index` that are committed and locally durable.
+pub(crate) fn compact(common: &mut Common, index: u64) {
+    if common.config.witness && index > common.log.base().index {
+        common.apply_committed();
+        snapshot::compact(common, index.min(common.last_applied));
+    }
+}
+
+/// Sends a witness the metadata of a snapshot at `index`, in place of the snapshot.
+pub(crate) fn send_metadata(common: &mut Common, to: MemberId, index: u64) {
+    if index <= common.last_applied {
+        let base = common.log.base_at(index);
+        common.send(to, Body::BeginLogAfter(base.into()));
+    }
+}
+
+/// Returns whether this replica is a witness, and the result of `proposal` needs a state machine.
+pub(crate) fn rejects(common: &Common, proposal: &Proposal) -> bool {
+    common.config.witness && proposal.kind != EntryKind::Membership
+}
+
+/// Returns whether this replica is a witness that has discarded entries after `last`, and therefore
+/// cannot bring a replica whose log ends there up to date.
+pub(crate) fn has_discarded_after(common: &Common, last: LogId) -> bool {
+    common.config.witness && common.log.base().index > last.index
+}
+
+/// Returns whether enough full replicas would have all entries after a membership change. The check
+/// matters only if there are voting witnesses, because a witness may have discarded entries that
+/// other replicas lack.
+///
+/// Normally, two full replicas must have all entries. One is sufficient if the new membership has
+/// only one full replica, or if fewer than two full replicas had all entries before the change. The
+/// second exception allows a failed replica to be removed.
+pub(crate) fn has_possible_successor(
+    common: &Common,
+    peers: &Peers,
+    next: &Membership,
+    caught_up: u64,
+) -> bool {
+    let discarded = peers.values().map(|peer| peer.compaction.0);
+    let wanted = discarded.fold(caught_up, u64::max);
+    let full = |members: &Membership| -> Vec<MemberId> {
+        let voters = members.voting_ids();
+        voters.filter(|id| members.may_lead(*id)).collect()
+    };
+    let is_ready = |id: &&MemberId| has_caught_up(common, peers, **id, wanted);
+    let count_ready = |full: &[MemberId]| full.iter().filter(is_ready).count();
+    let (before, after) = (full(common.membership()), full(next));
+    let needed = after.len().min(count_ready(&before)).clamp(1, 2);
+    after.len() == next.voting_ids().count() || count_ready(&after) >= needed
+}

@@ -1,0 +1,207 @@
+//! Figure 2 of the Raft paper: "RequestVote RPC", the election timeout of "Followers", and the
+//! rules for "Candidates" (Raft §5.2).
+//!
+//! ```text
+//!              election timeout,                 votes from
+//!              and a successful pre-vote         a quorum
+//!   Follower ---------------------> Candidate --------------> Leader
+//!      ^                             |  |  ^                     |
+//!      |                             |  +--+ election timeout    |
+//!      +--- a leader or a higher term +--------- a higher term --+
+//! ```
+//!
+//! Each election is preceded by a *pre-vote* (thesis §9.6), a trial run that changes no term. To
+//! read basic Raft, assume that it always succeeds.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::figure2::leader::Leader;
+use crate::figure2::server::{Common, ServerState};
+use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
+use crate::{LogId, MemberId, Raft, RaftEvent, VoteRejection};
+
+/// The state of a candidate, during a pre-vote or an election.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Candidate {
+    /// The request that was sent to all voters.
+    pub(crate) request: RequestVote,
+    /// The replicas that have granted it.
+    votes: BTreeSet<MemberId>,
+}
+
+impl Raft {
+    /// Figure 2, RequestVote RPC: handles the request of the candidate `from`, whose term is `term`.
+    pub(crate) fn handle_request_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
+        if request.kind == VoteKind::PreVote {
+            return self.handle_pre_vote(from, term, request); // Thesis §9.6
+        }
+        if self.rejects_disruptive_candidate(from, term, request) {
+            return; // Thesis §4.2.3
+        }
+        if !self.adopt_term(from, term, false) {
+            return;
+        }
+        let rejection = match self.common.voted_for {
+            // Figure 2, step 1: reject a stale term.
+            _ if term < self.common.current_term => Some(VoteRejection::StaleTerm),
+            // Figure 2, step 2: vote for at most one candidate per term...
+            Some(other) if other != from => Some(VoteRejection::Voted(other.replica)),
+            // Extension: once the term has a leader, the election is over. This replica may have
+            // lost the record of its vote.
+            None if self.follower.has_leader() => {
+                Some(VoteRejection::HasLeader(self.common.leader_id()))
+            }
+            // ...and only if its log is at least as up-to-date as this one.
+            _ if !self.is_up_to_date(request.last) => Some(VoteRejection::StaleLog(request.last)),
+            _ => None,
+        };
+        let common = &mut self.common;
+        if let Some(rejection) = rejection {
+            common.report(RaftEvent::VoteRejected(from.replica, rejection));
+        } else if common.voted_for.is_none() {
+            common.vote_for(from);
+            common.timeouts.follow_candidate(request.estimate); // Extension
+            // Figure 2, Followers, rule 2: granting a vote postpones this replica's own election.
+            common.reset_election_timer();
+        }
+        // Persist the vote before replying, even if the request is a duplicate.
+        common.send_once_durable(from, request.reply(rejection.is_none()));
+        self.campaign_for_log(rejection); // Extension
+    }
+
+    // ANCHOR: is_up_to_date
+    /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
+    /// (Raft §5.4.1). Positions are compared by term first, and then by index.
+    pub(crate) fn is_up_to_date(&self, last: LogId) -> bool {
+        // Extension: entries that this replica has acknowledged and then lost count too.
+        last >= self.common.log.last() && last >= self.lost_data.lost_up_to()
+    }
+    // ANCHOR_END: is_up_to_date
+
+    /// Figure 2, Followers, rule 2, and Candidates, rule 4: starts a new election when the election
+    /// timeout elapses. If the pre-vote succeeds, [`become_candidate`](Self::become_candidate) is
+    /// the next step.
+    pub(crate) fn handle_election_timeout(&mut self) {
+        self.common.reset_election_timer();
+        if !self.promise.is_binding(&self.common) {
+            self.start_pre_vote(); // Thesis §9.6
+        }
+    }
+
+    // ANCHOR: become_candidate
+    /// Figure 2, Candidates, rule 1: increments the term, votes for itself, resets the election
+    /// timer, and requests votes from all other voters.
+    pub(crate) fn become_candidate(&mut self, kind: VoteKind) {
+        // Leaving the pre-vote resets the election timer.
+        self.become_follower(self.common.current_term + 1, None);
+        self.common.vote_for(self.common.config.id);
+        let request = self.start_campaign(kind);
+        for voter in self.common.other_voters() {
+            // The term, the vote and the last log position in the request must be durable before
+            // the request is sent.
+            let request = Body::RequestVote(request);
+            self.common.send_once_durable(voter, request);
+        }
+    }
+    // ANCHOR_END: become_candidate
+
+    /// Enters the candidate state, and returns the request to send to the other voters.
+    pub(crate) fn start_campaign(&mut self, kind: VoteKind) -> RequestVote {
+        let request = RequestVote {
+            last: self.common.log.last(),
+            kind,
+            number: self.common.outbox.next_number(),
+            sent: self.common.now.monotonic,
+            estimate: self.common.timeouts.estimate(), // Extension
+        };
+        let votes = BTreeSet::new();
+        self.state = ServerState::Candidate(Candidate { request, votes });
+        request
+    }
+
+    /// Counts a vote, if it answers the request of the current election.
+    pub(crate) fn handle_request_vote_reply(&mut self, from: MemberId, reply: RequestVoteReply) {
+        let ServerState::Candidate(candidate) = &self.state else {
+            return;
+        };
+        if reply.granted && reply.number == candidate.request.number {
+            self.count_vote(from);
+        }
+    }
+
+    /// Counts the candidate's own vote once it is durable.
+    pub(crate) fn count_own_vote(&mut self) {
+        let own = self.common.config.id;
+        if self.common.disk.is_hard_state_durable() && self.common.voted_for == Some(own) {
+            self.count_vote(own);
+        }
+    }
+
+    /// Figure 2, Candidates, rule 2: a candidate with the votes of a majority becomes the leader.
+    /// Rule 3, for a candidate that another replica has defeated, is in `follower.rs`.
+    pub(crate) fn count_vote(&mut self, voter: MemberId) {
+        let ServerState::Candidate(candidate) = &mut self.state else {
+            return;
+        };
+        let votes = &mut candidate.votes;
+        votes.insert(voter);
+        let membership = self.common.membership();
+        if !membership.has_quorum_of(|id| votes.contains(&id)) {
+            return;
+        }
+        if candidate.request.kind == VoteKind::PreVote {
+            self.finish_pre_vote(); // Thesis §9.6
+        } else if votes.contains(&self.common.config.id) {
+            // The candidate's own vote is durable, which shows that its disk works.
+            self.become_leader();
+        }
+    }
+
+    fn become_leader(&mut self) {
+        let common = &mut self.common;
+        common.leader = Some(common.config.id);
+        common.last_contact = common.now.monotonic;
+        common.election_timer.stop();
+        // Figure 2, Leaders, rule 1: the first heartbeats are due immediately.
+        common.heartbeat_timer.start(common.now.monotonic);
+        common.reads.restart(); // Thesis §6.4
+        common.timeouts.record_leader(); // Extension
+        self.state = ServerState::Leader(Leader::new(common));
+    }
+}
+
+impl Common {
+    /// Restarts the election timer with a random duration between one and two election timeouts,
+    /// so that split votes are rare (Raft §5.2).
+    pub(crate) fn reset_election_timer(&mut self) {
+        let now = self.now.monotonic;
+        let timeout = self.timeouts.next_election(self.config.timing, now);
+        // Extension: eligible replicas start their elections first.
+        let minimum = timeout * if self.is_eligible_to_lead() { 1 } else { 2 };
+        let deadline = now + minimum + self.random.below(timeout);
+        self.election_timer.start(deadline);
+    }
+
+    fn vote_for(&mut self, candidate: MemberId) {
+        self.voted_for = Some(candidate);
+        self.disk.save_hard_state();
+    }
+
+    pub(crate) fn other_voters(&self) -> Vec<MemberId> {
+        let voters = self.membership().voting_ids();
+        voters.filter(|&voter| voter != self.config.id).collect()
+    }
+}
+
+impl RequestVote {
+    /// Returns the reply, which repeats the fields that identify this request.
+    pub(crate) fn reply(&self, granted: bool) -> Body {
+        Body::RequestVoteReply(RequestVoteReply {
+            number: self.number,
+            sent: self.sent,
+            kind: self.kind,
+            granted,
+        })
+    }
+}

@@ -1,0 +1,328 @@
+//! Figure 2 of the Raft paper: "State", and the rules for "All Servers".
+//!
+//! Read this file first, and then `election.rs`, `follower.rs` and `leader.rs`. Comments that begin
+//! with "Figure 2" mark the paper's rules. You can skip the calls that are marked "Thesis" or
+//! "Extension". The code differs from the paper in these ways:
+//!
+//! - A server is a *replica*, a configuration is a *membership*, and a majority of the voters is a
+//!   *quorum*. A `LogId` is the index and term of an entry.
+//! - An RPC is two messages, a request and a reply. The sender's id and term are in the envelope
+//!   ([`Message`]), which stands for the arguments `term`, `leaderId` and `candidateId`.
+//! - There is no I/O. A function adds messages, disk writes and entries to apply to [`Common::out`],
+//!   and the caller reports later that a write is *durable* or that entries are applied.
+//!
+//! `raft.rs` calls the `handle_` functions when a message arrives or a timer expires. After each
+//! batch of inputs, it calls `persist`, `replicate` (on the leader) or `acknowledge` (on a
+//! follower), and `apply_committed`.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use core::mem;
+
+use crate::disk::Disk;
+use crate::extensions::health::Health;
+use crate::extensions::timeouts::Timeouts;
+use crate::figure2::election::Candidate;
+use crate::figure2::follower::FollowerState;
+use crate::figure2::leader::Leader;
+use crate::log::Log;
+use crate::message::Body;
+use crate::outbox::Outbox;
+use crate::random::Random;
+use crate::thesis::reads::Reads;
+use crate::timer::Timer;
+use crate::types::PLAUSIBLE_MAX;
+use crate::{
+    Config, HardState, IgnoreReason, MemberId, Membership, Message, Now, Outputs, Raft, RaftEvent,
+    ReplicaId, Restored, Write,
+};
+
+/// The maximum term increase that a single message can cause.
+const TERM_STEP_MAX: u64 = 1 << 20;
+/// The maximum number of batches that have been passed to the state machine but not yet applied.
+const APPLYING_MAX: usize = 4;
+
+/// The server states (Raft Figure 4). A replica starts as a follower.
+#[derive(Clone, Debug, Hash)]
+pub(crate) enum ServerState {
+    Follower,
+    Candidate(Candidate),
+    Leader(Leader),
+}
+
+/// The state that followers, candidates and leaders have in common.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Common {
+    // Figure 2, persistent state on all servers. See `Raft::persist`.
+    /// The latest term that this replica has seen.
+    pub(crate) current_term: u64,
+    /// The candidate that received this replica's vote in the current term.
+    pub(crate) voted_for: Option<MemberId>,
+    /// The entries, each with a command and the term in which a leader appended it. The first
+    /// index is 1.
+    pub(crate) log: Log,
+
+    // Figure 2, volatile state on all servers.
+    /// The highest index that is known to be committed.
+    pub(crate) commit_index: u64,
+    /// The highest index that the state machine has applied.
+    pub(crate) last_applied: u64,
+
+    /// The leader of the current term, if it is known.
+    pub(crate) leader: Option<MemberId>,
+    /// On a follower, the arrival time of the last message from the leader. On the leader, the send
+    /// time of the latest requests that a quorum has acknowledged.
+    pub(crate) last_contact: u64,
+    /// Stopped on the leader.
+    pub(crate) election_timer: Timer,
+    pub(crate) heartbeat_timer: Timer,
+
+    // The replica's environment.
+    pub(crate) config: Config,
+    pub(crate) now: Now,
+    pub(crate) random: Random,
+    pub(crate) disk: Disk,
+    pub(crate) outbox: Outbox,
+    pub(crate) out: Outputs,
+    /// The last index of each batch that the state machine is applying. Invariant: increasing, and
+    /// above `last_applied`.
+    pub(crate) applying: VecDeque<u64>,
+
+    // Thesis and extensions.
+    pub(crate) reads: Reads,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) health: Health,
+}
+
+impl Raft {
+    /// Figure 2, State: starts a write if the term, the vote or the log has changed.
+    ///
+    /// The replica does not wait for the disk. Instead, it holds back each reply until the state
+    /// that the reply depends on is durable: see [`Common::send_once_durable`] for votes, and
+    /// [`acknowledge`](Self::acknowledge) for entries.
+    pub(crate) fn persist(&mut self) {
+        let common = &mut self.common;
+        if !common.disk.has_unwritten() && !common.log.has_unwritten() {
+            return;
+        }
+        let (number, base) = common.disk.begin_write(common.now.monotonic);
+        common.out.write = Some(Write {
+            number,
+            hard_state: HardState {
+                term: common.current_term,
+                vote: common.voted_for,
+                committed: common.commit_index,
+                ..self.lost_data.hard_state() // Extension
+            },
+            base,
+            entries: common.log.take_unwritten(number),
+        });
+    }
+
+    /// Continues the work that was waiting for the writes up to `write` to become durable.
+    pub(crate) fn handle_synced(&mut self, write: u64) {
+        let common = &mut self.common;
+        common.disk.synced(write, common.now.monotonic);
+        common.log.synced(write);
+        let replies = common.outbox.release(write, common.current_term);
+        common.out.messages.extend(replies);
+        self.lost_data.report_divergence(common); // Extension
+        self.count_own_vote();
+        self.if_leader(Leader::commit);
+    }
+
+    /// Compares the term of a request or reply with the current term (Raft §5.1), and passes the
+    /// message to its handler if it belongs to the current term.
+    pub(crate) fn handle_message(&mut self, message: Box<Message>) {
+        let (from, term) = (message.from, message.term);
+        match message.body {
+            // A vote request has its own term checks, because it may have to be ignored.
+            Body::RequestVote(request) => self.handle_request_vote(from, term, request),
+            body if term < self.common.current_term => self.reject_stale_term(from, &body),
+            _ => {
+                if self.adopt_term(from, term, message.body.is_from_leader()) {
+                    self.dispatch(*message);
+                }
+            }
+        }
+    }
+
+    /// Figure 2, All Servers, rule 2: a replica that sees a higher term adopts it and becomes a
+    /// follower. Returns `false` if the message must be ignored.
+    pub(crate) fn adopt_term(&mut self, from: MemberId, term: u64, is_from_leader: bool) -> bool {
+        if term <= self.common.current_term {
+            return true;
+        }
+        self.if_leader(|leader, common| leader.report_higher_term(common, from));
+        // Extension: a forged message could exhaust all terms, so a replica catches up with a
+        // distant term in steps. A new replica adopts the term of its first leader at once.
+        let is_first = self.common.current_term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
+        if self.common.is_distant(term) && !is_first {
+            self.become_follower(self.common.current_term + TERM_STEP_MAX, None);
+            let event = RaftEvent::Ignored(from.replica, IgnoreReason::DistantTerm);
+            self.common.report(event);
+            return false;
+        }
+        self.become_follower(term, None);
+        true
+    }
+
+    /// Becomes a follower of `leader` in `term`, which may be the current term.
+    pub(crate) fn become_follower(&mut self, term: u64, leader: Option<MemberId>) {
+        let common = &mut self.common;
+        assert!(term >= common.current_term, "the term must not decrease");
+        if term > common.current_term {
+            (common.current_term, common.voted_for) = (term, None);
+            common.disk.save_hard_state();
+            self.follower = FollowerState::default();
+            common.timeouts.record_new_term(); // Extension
+        }
+        if common.leader != leader {
+            common.leader = leader;
+            common.reads.restart(); // Thesis §6.4
+        }
+        let previous = mem::replace(&mut self.state, ServerState::Follower);
+        if !matches!(previous, ServerState::Follower) {
+            common.heartbeat_timer.stop();
+            common.reset_election_timer();
+        }
+    }
+}
+
+impl Common {
+    /// Creates the state at startup. On the first start, the term is zero and the log is empty.
+    pub(crate) fn new(config: Config, restored: Restored, now: Now) -> Self {
+        let hard_state = restored.hard_state;
+        let log = Log::new(restored);
+        // The paper restarts `commit_index` and `last_applied` at zero. A snapshot and the stored
+        // commit index let them start later.
+        let (snapshot, last) = (log.base().index, log.last().index);
+        Self {
+            current_term: hard_state.term,
+            voted_for: hard_state.vote,
+            log,
+            commit_index: hard_state.committed.clamp(snapshot, last),
+            last_applied: snapshot,
+            leader: None,
+            last_contact: now.monotonic,
+            election_timer: Timer::default(),
+            heartbeat_timer: Timer::default(),
+            now,
+            random: Random::new(&config),
+            disk: Disk::default(),
+            outbox: Outbox::new(config.first_number()),
+            out: Outputs::default(),
+            applying: VecDeque::new(),
+            reads: Reads::default(),
+            timeouts: Timeouts::default(),
+            health: Health::default(),
+            config,
+        }
+    }
+
+    /// Figure 2, All Servers, rule 1: passes the committed entries after `last_applied` to the
+    /// state machine, in order and in batches. They must also be durable on this replica.
+    pub(crate) fn apply_committed(&mut self) {
+        let first = self.applying.back().unwrap_or(&self.last_applied) + 1;
+        let last = self.commit_index.min(self.log.durable());
+        if self.config.witness {
+            self.last_applied = last; // Extension: a witness has no state machine.
+        } else if first <= last && self.applying.len() < APPLYING_MAX && self.out.install.is_none()
+        {
+            let max_bytes = self.config.max_apply_bytes;
+            self.out.apply = self.log.batch_to_apply(first, last, max_bytes);
+            self.applying.extend(self.out.apply.last());
+        }
+    }
+
+    /// Advances `last_applied` once the state machine has applied all entries up to `index`.
+    ///
+    /// Reports may arrive out of order. After a restart, `index` may exceed the commit index if the
+    /// state machine is persistent.
+    pub(crate) fn handle_applied(&mut self, index: u64) {
+        let index_in_log = index.min(self.log.last().index);
+        self.last_applied = self.last_applied.max(index_in_log);
+        self.commit_index = self.commit_index.max(self.last_applied);
+        self.applying.retain(|&last| last > index);
+    }
+
+    // ANCHOR: send_once_durable
+    /// Figure 2, State: sends a message only once the current term and vote are durable.
+    pub(crate) fn send_once_durable(&mut self, to: MemberId, body: Body) {
+        let message = self.message(to, body);
+        match self.disk.pending_hard_state() {
+            Some(write) => self.outbox.hold(write, message),
+            None => self.out.messages.push(message),
+        }
+    }
+    // ANCHOR_END: send_once_durable
+
+    /// Sends a message that promises nothing about the disk.
+    pub(crate) fn send(&mut self, to: MemberId, body: Body) {
+        let message = self.message(to, body);
+        self.out.messages.push(message);
+    }
+
+    /// Wraps `body` in an envelope with this replica's id and current term.
+    pub(crate) fn message(&self, to: MemberId, body: Body) -> Box<Message> {
+        Box::new(Message {
+            cluster: self.config.cluster,
+            from: self.config.id,
+            to,
+            process: self.config.process,
+            term: self.current_term,
+            body,
+        })
+    }
+
+    /// Emits an event for logging and monitoring.
+    pub(crate) fn report(&mut self, event: RaftEvent) {
+        self.out.events.push(event);
+    }
+
+    // ANCHOR: membership
+    /// Returns the membership in effect, which is the latest one in the log, whether or not it is
+    /// committed (Raft §6).
+    pub(crate) fn membership(&self) -> &Membership {
+        self.log.membership_at(self.log.last().index)
+    }
+    // ANCHOR_END: membership
+
+    /// Returns the replica id of the leader, which events and users see.
+    pub(crate) fn leader_id(&self) -> Option<ReplicaId> {
+        self.leader.map(|leader| leader.replica)
+    }
+
+    /// Returns the nanoseconds since [`last_contact`](Self::last_contact).
+    pub(crate) fn since_last_contact(&self) -> u64 {
+        self.now.monotonic.saturating_sub(self.last_contact)
+    }
+
+    /// Returns whether `term` is more than [`TERM_STEP_MAX`] above the current term.
+    pub(crate) fn is_distant(&self, term: u64) -> bool {
+        term > self.current_term + TERM_STEP_MAX
+    }
+
+    /// Ensures that the heartbeat timer expires within one interval. Followers use this timer to
+    /// retry requests.
+    pub(crate) fn schedule_heartbeat(&mut self) {
+        let next = self.now.monotonic + self.config.timing.heartbeat_nanos();
+        self.heartbeat_timer.start_no_later_than(next);
+    }
+
+    /// Extension: returns the election timeout in nanoseconds, adapted to the network.
+    pub(crate) fn election_timeout(&self) -> u64 {
+        self.timeouts.effective(self.config.timing)
+    }
+
+    /// Extension: returns whether this replica is a voter that can store and apply commands. Any
+    /// other replica transfers leadership as soon as it is elected.
+    ///
+    /// A replica counts as a voter until its removal is committed, because it may be the only one
+    /// that has that entry (thesis §4.2.2).
+    pub(crate) fn is_eligible_to_lead(&self) -> bool {
+        let (id, committed) = (self.config.id, self.log.membership_at(self.commit_index));
+        let votes = self.membership().votes(id) || committed.votes(id);
+        votes && !self.config.witness && self.health.fault().is_none()
+    }
+}

@@ -1,0 +1,48 @@
+//! A leader that cannot make progress steps down (check-quorum, thesis §6.2). Otherwise, leader
+//! stickiness would prevent the election of a working leader.
+
+use crate::extensions::timeouts;
+use crate::figure2::leader::{Leader, reached_by_quorum};
+use crate::figure2::server::{Common, ServerState};
+use crate::{Raft, RaftEvent, StepDown};
+
+impl Raft {
+    /// Makes a leader step down if it has left the voters, lost its quorum or stalled.
+    pub(crate) fn check_quorum(&mut self) {
+        let ServerState::Leader(leader) = &mut self.state else {
+            return;
+        };
+        let (common, peers) = (&mut self.common, &leader.peers);
+        let now = common.now.monotonic;
+        common.last_contact =
+            reached_by_quorum(common, peers, now, |peer| peer.link.confirmed_at());
+        let estimate = timeouts::estimate_for_quorum(common, peers);
+        if let Some(estimate) = estimate {
+            common.timeouts.set_estimate(estimate);
+        }
+        let stall = leader.stalls.check(common, peers, leader.term_start);
+        let reason = match stall {
+            _ if leader.has_left(common) => StepDown::NotAVoter,
+            _ if self.timing.is_in_grace_period(now) => return,
+            _ if estimate.is_none() => StepDown::NoContact,
+            Some(reason) => reason,
+            None => return,
+        };
+        common.report(RaftEvent::SteppedDown(reason));
+        let delay = self.failed_terms.campaign_delay(common, peers);
+        self.check_own_removal();
+        self.become_follower(self.common.current_term, None);
+        self.common.election_timer.postpone(delay);
+    }
+}
+
+impl Leader {
+    /// Returns whether the leader has attempted a leadership transfer, and the change that removes
+    /// it from the voters is committed.
+    fn has_left(&self, common: &Common) -> bool {
+        let is_committed = common.log.membership_index() <= common.commit_index;
+        is_committed
+            && self.transfer.was_attempted()
+            && !common.membership().votes(common.config.id)
+    }
+}

@@ -1,0 +1,188 @@
+//! Cluster membership changes by joint consensus (Raft §6; thesis, chapter 4).
+//!
+//! ```text
+//!   stable --- change of the voters ---> joint --- joint entry is committed ---> stable
+//!      ^                                 (decisions need a majority of the old and of the new voters)
+//!      +--- any other change
+//! ```
+//!
+//! A new member starts as a learner, and the leader promotes it once it has caught up. If the
+//! learner replaces an existing member, the existing member is removed in the same joint change.
+//!
+//! A membership takes effect as soon as it is appended to the log, and only one change can be in
+//! progress at a time.
+
+mod probe;
+mod removal;
+mod replacement;
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+pub(crate) use probe::Probes;
+
+use crate::extensions::timeouts::Link;
+use crate::figure2::leader::{Leader, Peers, Progress};
+use crate::figure2::server::{Common, ServerState};
+use crate::{
+    Change, ChangeError, Codec, EntryKind, MemberId, Membership, Now, Proposal, Raft, Rejection,
+};
+
+impl Raft {
+    /// Starts a membership change whose outcome no caller waits for, such as the addition of a
+    /// joining replica. Unlike a proposal, it is accepted by a leader that is not eligible to lead.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this replica is not the leader, or if the change is invalid or must be retried.
+    pub fn change_membership(&mut self, now: Now, change: Change) -> Result<(), Rejection> {
+        self.observe_time(now);
+        match &mut self.state {
+            ServerState::Leader(leader) if !leader.transfer.is_active() => {
+                leader.change_membership(&mut self.common, 0, &[change])
+            }
+            ServerState::Leader(_) => Err(Rejection::Transferring),
+            _ => Err(Rejection::NoLeader),
+        }
+    }
+}
+
+impl Leader {
+    // ANCHOR: may_change_membership
+    /// Returns whether the previous membership change and at least one entry from the leader's own
+    /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
+    /// single-server membership changes", raft-dev, 2015.
+    fn may_change_membership(&self, common: &Common) -> bool {
+        common.commit_index >= self.term_start.max(common.log.membership_index())
+    }
+    // ANCHOR_END: may_change_membership
+
+    /// Handles a proposal whose `payload` is a list of changes.
+    pub(crate) fn propose_changes(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        payload: Bytes,
+    ) -> Result<(), Rejection> {
+        let changes = Vec::<Change>::from_bytes(payload);
+        let changes = changes.or(Err(Rejection::Change(ChangeError::Unreadable)))?;
+        self.change_membership(common, number, &changes)
+    }
+
+    /// Validates `changes` and appends the resulting membership to the log.
+    fn change_membership(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        changes: &[Change],
+    ) -> Result<(), Rejection> {
+        if !self.may_change_membership(common) {
+            return Err(Rejection::Change(ChangeError::InProgress));
+        }
+        let next = common.membership().with_changes(changes);
+        let next = next.map_err(Rejection::Change)?;
+        let checked = self.check_claims(common, changes);
+        checked
+            .and_then(|()| self.begin_change(common, number, &next))
+            .map_err(Rejection::Change)
+    }
+
+    /// Appends `next`, provided that its voters can commit.
+    fn begin_change(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        next: &Membership,
+    ) -> Result<(), ChangeError> {
+        if next.is_joint() {
+            self.admit_voters(common, &next.leave_joint())?;
+        }
+        self.append_membership(common, number, next);
+        Ok(())
+    }
+
+    /// Appends a membership to the log, where it takes effect immediately.
+    pub(crate) fn append_membership(
+        &mut self,
+        common: &mut Common,
+        number: u64,
+        next: &Membership,
+    ) {
+        let (last, now) = (common.log.last().index, common.now.monotonic);
+        let payload = next.to_bytes();
+        let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
+        self.append(common, number, proposal);
+        for id in next.ids().filter(|id| *id != common.config.id) {
+            let progress = self.peers.entry(id);
+            progress.or_insert_with(|| Progress::new(last, Link::new(now)));
+        }
+        self.peers.retain(|id, _| next.contains(*id));
+        // With fewer voters, more entries and reads may now have a quorum.
+        self.commit(common);
+        self.confirm_reads(common);
+    }
+
+    /// Retries the changes that are due, such as one that a failed leadership transfer postponed.
+    pub(crate) fn resume_changes(&mut self, common: &mut Common) {
+        if !self.transfer.is_active() {
+            self.continue_change(common);
+            self.promote_members(common);
+        }
+    }
+
+    // ANCHOR: continue_change
+    /// Leaves the joint configuration once it is committed. This step is postponed during a
+    /// leadership transfer, because the transfer target would lack the new membership entry, and
+    /// replicas that have the entry would not vote for the target.
+    pub(crate) fn continue_change(&mut self, common: &mut Common) {
+        if self.transfer.is_active() || !self.may_change_membership(common) {
+            return;
+        }
+        let membership = common.membership();
+        if membership.is_joint() {
+            let next = membership.leave_joint();
+            self.append_membership(common, 0, &next);
+        }
+    }
+    // ANCHOR_END: continue_change
+
+    /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
+    /// so a rejected change is retried at the next one. It must not block the other changes.
+    fn promote_members(&mut self, common: &mut Common) {
+        self.end_replacement(common);
+        let mut promotions = self.promotions(common).into_iter();
+        promotions.any(|changes| self.change_membership(common, 0, &changes).is_ok());
+    }
+
+    /// Returns the promotion changes for each learner that is awaiting promotion and has replicated
+    /// all entries that the leader had at the last heartbeat.
+    fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
+        let membership = common.membership();
+        let waiting = membership.members.iter().filter(|member| {
+            member.promote_when_caught_up
+                && has_caught_up(
+                    common,
+                    &self.peers,
+                    member.member_id(),
+                    self.last_at_heartbeat,
+                )
+        });
+        waiting
+            .map(|learner| membership.promotion(learner.id))
+            .collect()
+    }
+}
+
+/// Returns whether the member is in contact and has persisted all entries up to `index`.
+pub(crate) fn has_caught_up(common: &Common, peers: &Peers, id: MemberId, index: u64) -> bool {
+    let has_all = |peer: &Progress| peer.match_index >= index && peer.link.is_in_contact(common);
+    id == common.config.id || peers.get(&id).is_some_and(has_all)
+}
+
+/// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.
+fn crc32c(payload: &[u8]) -> u32 {
+    let shift = |crc: u32| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
+    let step = |crc, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), |crc, _| shift(crc));
+    !payload.iter().fold(!0, step)
+}

@@ -1,0 +1,280 @@
+//! Pipelining and flow control (thesis §10.2.2): when the leader may send entries to a follower.
+//!
+//! ```text
+//!             entries are sent                the logs match
+//!     Probe ------------------> Paused ----------------------> Replicate
+//!       ^                         |                               |
+//!       +-------- rejected -------+--- rejected or unreachable ---+
+//! ```
+//!
+//! If the next entry has been compacted, the follower receives a snapshot first.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+
+use crate::extensions::witness;
+use crate::figure2::leader::{Leader, Progress};
+use crate::figure2::server::Common;
+use crate::message::AppendEntries;
+use crate::{Entry, Fetch, MemberId};
+
+/// The round-trip time that `Config::max_in_flight_messages` is meant for, in nanoseconds.
+const WINDOW_ROUND_TRIP: u64 = 20_000_000;
+
+/// The messages in flight to one follower.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Pipeline {
+    mode: Mode,
+    /// The last index and the size of each in-flight message with entries.
+    in_flight: VecDeque<(u64, usize)>,
+    /// The number of the most recent AppendEntries.
+    last_request: u64,
+    /// The value of `last_request` when `mode` last changed.
+    last_request_at_change: u64,
+    /// The first index that is being read from storage for the follower, or zero.
+    fetching: u64,
+    /// The number of bytes that the follower has stored of the snapshot that it needs.
+    snapshot_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+enum Mode {
+    /// The leader has not yet found the last entry that both logs have in common. It sends one
+    /// message and moves to `Paused`.
+    #[default]
+    Probe,
+    /// The leader waits for a reply.
+    Paused,
+    /// The leader pipelines entries without waiting for replies.
+    Replicate,
+    /// The follower needs a snapshot at this index or later.
+    Snapshot(u64),
+}
+
+impl Pipeline {
+    pub(crate) fn become_probe(&mut self) {
+        self.set_mode(Mode::Probe);
+    }
+
+    /// Changes the mode and discards the record of in-flight messages, because some may have been
+    /// lost.
+    fn set_mode(&mut self, mode: Mode) {
+        self.mode = mode;
+        self.fetching = 0;
+        self.snapshot_bytes = None;
+        self.in_flight.clear();
+        self.last_request_at_change = self.last_request;
+    }
+
+    pub(crate) fn record_request(&mut self, request: &AppendEntries) {
+        self.last_request = request.stamp.number;
+    }
+
+    /// Returns the minimum index of the snapshot that the follower needs, if it needs one and the
+    /// leader can provide it.
+    pub(crate) fn needs_snapshot(&self, common: &Common) -> Option<u64> {
+        let Mode::Snapshot(index) = self.mode else {
+            return None;
+        };
+        let index = index.max(common.log.base().index);
+        (index <= common.last_applied && !common.config.witness).then_some(index)
+    }
+
+    /// Records how much of its snapshot the follower has stored, and returns whether that is more
+    /// than before.
+    pub(crate) fn record_snapshot_bytes(&mut self, bytes: u64) -> bool {
+        self.snapshot_bytes.replace(bytes) < Some(bytes)
+    }
+
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.unwrap_or(0)
+    }
+}
+
+impl Progress {
+    /// Returns whether flow control allows sending more entries.
+    pub(crate) fn may_send(&self, common: &Common) -> bool {
+        let (config, in_flight) = (&common.config, &self.pipeline.in_flight);
+        match self.pipeline.mode {
+            _ if self.is_fetching() => false,
+            Mode::Probe => true,
+            Mode::Replicate => {
+                let bytes: usize = in_flight.iter().map(|(_, bytes)| bytes).sum();
+                let scale = 1 + self.link.round_trip() / WINDOW_ROUND_TRIP;
+                let has_room = in_flight.len() / (scale as usize) < config.max_in_flight_messages
+                    && bytes < config.max_in_flight_bytes;
+                has_room || in_flight.is_empty()
+            }
+            Mode::Paused | Mode::Snapshot(_) => false,
+        }
+    }
+
+    /// Records that entries up to `last` were sent.
+    pub(crate) fn record_sent(&mut self, common: &Common, last: u64, bytes: usize) {
+        if self.pipeline.in_flight.is_empty() {
+            self.link.begin_transfer(common, bytes);
+        }
+        self.pipeline.in_flight.push_back((last, bytes));
+        if self.pipeline.mode == Mode::Replicate {
+            self.next_index = last + 1;
+        } else {
+            self.pipeline.mode = Mode::Paused;
+        }
+    }
+
+    /// Handles the successful reply to a request that was `sent` at that time. `previous` is the
+    /// match index before the reply.
+    pub(crate) fn advance_pipeline(&mut self, common: &Common, previous: u64, sent: u64) {
+        let pipeline = &mut self.pipeline;
+        let needs_only_entries = match pipeline.mode {
+            Mode::Probe | Mode::Paused => true,
+            Mode::Replicate => false,
+            Mode::Snapshot(needed) => self.match_index >= needed.max(common.log.base().index),
+        };
+        if needs_only_entries {
+            // Do not resend the entries of a probe that may still be in transit.
+            let is_in_transit = common.now.monotonic < self.link.transfer_until();
+            let probe = pipeline.in_flight.pop_front().filter(|_| is_in_transit);
+            pipeline.set_mode(Mode::Replicate);
+            if let Some((last, _)) = probe {
+                self.next_index = self.next_index.max(last + 1);
+                pipeline.in_flight.extend(probe);
+            }
+        }
+        let in_flight = &mut pipeline.in_flight;
+        in_flight.retain(|(last, _)| *last > self.match_index);
+        if self.match_index > previous {
+            let next_bytes = in_flight.front().map_or(0, |(_, bytes)| *bytes);
+            self.link.record_advance(common, sent, next_bytes);
+        }
+    }
+
+    /// Starts a probe because the `request` with this number was rejected, and returns `false` if
+    /// the rejection carries no new information.
+    ///
+    /// When messages are reordered, the follower rejects several of them. If every rejection
+    /// started a probe, the leader would resend the same entries repeatedly, and the resent
+    /// messages could be rejected as well.
+    pub(crate) fn restart_pipeline(&mut self, common: &Common, request: u64) -> bool {
+        match self.pipeline.mode {
+            _ if request <= self.pipeline.last_request_at_change => return false,
+            Mode::Snapshot(_) => return false,
+            Mode::Replicate => self.link.record_loss(common, self.is_in_flight()),
+            Mode::Probe | Mode::Paused => {}
+        }
+        self.pipeline.become_probe();
+        true
+    }
+
+    /// Requests the entries from `next_index` on from storage, because they are not in memory.
+    pub(crate) fn fetch_entries(&mut self, common: &mut Common, to: MemberId) {
+        let base = common.log.base().index;
+        if self.next_index <= base {
+            return self.skip_entries(common, to, base);
+        }
+        self.pipeline.fetching = self.next_index;
+        common.out.fetch.push(Fetch {
+            to,
+            first: self.next_index,
+            last: common.log.cached_from() - 1,
+            max_bytes: common.config.max_message_bytes,
+        });
+    }
+
+    /// Falls back to a snapshot, because the entries up to `index` are compacted or unreadable.
+    fn skip_entries(&mut self, common: &mut Common, to: MemberId, index: u64) {
+        if common.membership().is_witness(to.replica) {
+            witness::send_metadata(common, to, index);
+            // If the message is lost, the reply to the next heartbeat triggers a retry.
+            self.pipeline.set_mode(Mode::Paused);
+        } else {
+            self.pipeline.set_mode(Mode::Snapshot(index));
+        }
+    }
+
+    /// Returns whether the follower needs no heartbeat, because it has just received entries and
+    /// has the current commit index. The next heartbeat is then scheduled earlier, so that the
+    /// follower goes no longer than one interval without a message.
+    pub(crate) fn postpone_heartbeat(&self, common: &mut Common) -> bool {
+        let (now, interval) = (common.now.monotonic, common.config.timing.heartbeat_nanos());
+        let is_current = self.commit_notice.is_current(common);
+        let advanced_at = self.link.advanced_at();
+        let recent = advanced_at.filter(|sent| now < sent + interval / 2 && is_current);
+        if let Some(sent) = recent {
+            common.heartbeat_timer.start_no_later_than(sent + interval);
+        }
+        recent.is_some()
+    }
+
+    /// Returns whether entries or a snapshot may be in flight, which would delay later messages.
+    pub(crate) fn is_in_flight(&self) -> bool {
+        match self.pipeline.mode {
+            Mode::Probe => false,
+            Mode::Replicate => self.match_index + 1 < self.next_index,
+            Mode::Paused | Mode::Snapshot(_) => true,
+        }
+    }
+
+    /// Returns whether the next entries are being read from storage.
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.pipeline.fetching == self.next_index
+    }
+}
+
+impl Leader {
+    /// Sends entries that were read from storage for a follower. `entries` is empty if the read
+    /// failed.
+    pub(crate) fn handle_fetched(
+        &mut self,
+        common: &mut Common,
+        to: MemberId,
+        entries: Arc<[Entry]>,
+    ) {
+        let Some(peer) = self.peers.get_mut(&to) else {
+            return;
+        };
+        // The follower may have received the entries by other means while they were being read from
+        // storage.
+        let is_next = |first: &Entry| first.position.index == peer.next_index;
+        if !peer.is_fetching() || !entries.first().is_none_or(is_next) {
+            return;
+        }
+        peer.pipeline.fetching = 0;
+        if !entries.is_empty() {
+            // The log may have changed during the read.
+            if common.log.has_all(&entries) {
+                peer.send_entries(common, to, entries);
+            }
+        } else if peer.next_index <= common.last_applied {
+            peer.skip_entries(common, to, peer.next_index);
+        } else {
+            // The reply to the next heartbeat triggers a retry.
+            peer.pipeline.set_mode(Mode::Paused);
+        }
+    }
+
+    /// Resends recent entries to a follower, because the messages may have been lost.
+    pub(crate) fn handle_unreachable(&mut self, common: &Common, id: MemberId) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            peer.link.record_loss(common, peer.is_in_flight());
+            if peer.pipeline.mode == Mode::Replicate {
+                peer.next_index = peer.match_index + 1;
+                peer.pipeline.become_probe();
+            }
+        }
+    }
+
+    /// Resets the progress of a follower that has restarted, and may have lost entries that were
+    /// not durable. The follower is expected to still have all entries that it acknowledged.
+    pub(crate) fn detect_restart(&mut self, common: &Common, id: MemberId, process: u64) {
+        let Some(peer) = self.peers.get_mut(&id) else {
+            return;
+        };
+        if peer.acknowledged.is_new_process(process) {
+            *peer = Progress {
+                acknowledged: peer.acknowledged,
+                ..Progress::new(common.log.last().index, peer.link.restarted())
+            };
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Protects a healthy leader from disruptive candidates.
+//!
+//! A *pre-vote* (thesis §9.6) checks whether a quorum would vote for a replica in the next term.
+//! The term is incremented only if it succeeds, so a partitioned replica cannot disrupt the leader
+//! when it reconnects. With *leader stickiness* (thesis §4.2.3), a replica that has a live leader
+//! grants neither votes nor pre-votes.
+
+use core::time::Duration;
+
+use crate::extensions::witness;
+use crate::figure2::server::ServerState;
+use crate::message::{Body, RequestVote, VoteKind};
+use crate::{Campaign, MemberId, Raft, RaftEvent, VoteRejection};
+
+impl Raft {
+    /// Starts a pre-vote after an election timeout.
+    pub(crate) fn start_pre_vote(&mut self) {
+        let common = &self.common;
+        let silence = Duration::from_nanos(common.since_last_contact());
+        let reason = match common.timeouts.crashed_leader(common.now.monotonic) {
+            Some(leader) => Campaign::Crash(leader.replica),
+            None => Campaign::Silence(common.leader_id(), silence),
+        };
+        // Clear the current leader. Otherwise, this replica would keep rejecting vote requests from
+        // other candidates after that leader has failed.
+        let may_campaign = self.may_campaign();
+        if may_campaign || self.common.leader.is_some() {
+            self.become_follower(self.common.current_term, None);
+        }
+        if may_campaign {
+            self.common.report(RaftEvent::ElectionStarted(reason));
+            let request = self.start_campaign(VoteKind::PreVote);
+            for voter in self.common.other_voters() {
+                self.common.send(voter, Body::RequestVote(request));
+            }
+            self.count_vote(self.common.config.id);
+        }
+    }
+
+    // ANCHOR: handle_pre_vote
+    /// Handles a pre-vote request. The request does not change this replica's state, unless the
+    /// candidate's term is implausibly high.
+    pub(crate) fn handle_pre_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
+        let supports_leader = self.supports_leader();
+        if self.common.is_distant(term) {
+            if !supports_leader {
+                self.adopt_term(from, term, false);
+            }
+            return;
+        }
+        let rejection = match self.common.leader_id() {
+            leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
+            _ if term < self.common.current_term => Some(VoteRejection::StaleTerm),
+            _ if !self.is_up_to_date(request.last) => Some(VoteRejection::StaleLog(request.last)),
+            _ => None,
+        };
+        let common = &mut self.common;
+        if let Some(rejection) = rejection {
+            common.report(RaftEvent::VoteRejected(from.replica, rejection));
+        }
+        // Reply with the higher of the two terms. The candidate would drop a reply with a lower
+        // term as stale, and a higher term lets a lagging candidate catch up.
+        let mut reply = common.message(from, request.reply(rejection.is_none()));
+        reply.term = term.max(common.current_term);
+        common.out.messages.push(reply);
+        self.campaign_for_log(rejection);
+    }
+    // ANCHOR_END: handle_pre_vote
+
+    /// Starts the election once a quorum has granted the pre-vote, unless this replica has lost
+    /// entries that it acknowledged. It would then reject its own log, like any other candidate's.
+    pub(crate) fn finish_pre_vote(&mut self) {
+        if self.may_campaign() && self.is_up_to_date(self.common.log.last()) {
+            self.become_candidate(VoteKind::Vote);
+        }
+    }
+
+    /// Rejects a vote request without adopting its term if this replica supports a leader, and
+    /// returns whether it did. The target of a leadership transfer is exempt, because the leader
+    /// has given up its lease (see `Leader::begin_read_round`).
+    pub(crate) fn rejects_disruptive_candidate(
+        &mut self,
+        from: MemberId,
+        term: u64,
+        request: RequestVote,
+    ) -> bool {
+        let is_transfer = request.kind == VoteKind::Transfer;
+        let rejects = term >= self.common.current_term && self.supports_leader() && !is_transfer;
+        if rejects {
+            let reason = VoteRejection::HasLeader(self.common.leader_id());
+            let event = RaftEvent::VoteRejected(from.replica, reason);
+            self.common.report(event);
+        }
+        rejects
+    }
+
+    /// Starts an election immediately if this replica is not eligible to lead but has just rejected
+    /// a vote request because the candidate's log is stale. Ineligible replicas normally wait
+    /// longer than other replicas before they start an election, but in this case they may be the
+    /// only replicas that have the latest entries. The same applies to a voter that is waiting for
+    /// its turn after a crash.
+    pub(crate) fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
+        let Some(VoteRejection::StaleLog(last)) = rejection else {
+            return;
+        };
+        let common = &self.common;
+        // Check that there is no live leader, because the request may be a delayed one that the
+        // current leader sent as a candidate during an earlier leadership transfer.
+        let is_free = matches!(self.state, ServerState::Follower) && !self.has_live_leader();
+        let crashed = common.timeouts.crashed_leader(common.now.monotonic);
+        let is_waiting = !common.is_eligible_to_lead() || crashed.is_some();
+        if is_free && is_waiting && !witness::has_discarded_after(common, last) {
+            self.handle_election_timeout();
+        }
+    }
+
+    /// Returns whether this replica may request votes, which it does not while its disk is stalled.
+    /// Its role is irrelevant, because even a learner or a witness may have the only up-to-date
+    /// log.
+    pub(crate) fn may_campaign(&self) -> bool {
+        let common = &self.common;
+        let (now, timeout) = (common.now.monotonic, common.config.timing.election_nanos());
+        !self.is_removed && !common.disk.is_stalled(now, timeout)
+    }
+
+    /// Returns whether this replica must reject vote requests, either because the leader is alive
+    /// or because the leader may still rely on this replica's lease promise.
+    fn supports_leader(&self) -> bool {
+        self.has_live_leader() || self.promise.is_binding(&self.common)
+    }
+
+    /// Returns whether this replica is the leader or has received a message from the leader within
+    /// the configured election timeout. The effective one would let a distant voter delay the
+    /// election of a near candidate.
+    fn has_live_leader(&self) -> bool {
+        let common = &self.common;
+        let is_recent = common.since_last_contact() < common.config.timing.election_nanos();
+        self.is_leader() || (common.leader.is_some() && is_recent)
+    }
+}

@@ -1,0 +1,178 @@
+//! Proposals. The leader appends them to the log, and followers forward them to the leader (thesis
+//! §6.2).
+//!
+//! Each proposal has a number that is stored in its entry, so the proposing replica can determine
+//! the outcome from the log even if the leader fails. This relies on three rules:
+//!
+//! - A proposal can only be appended by the leader of the term in which it was made. A [`Forward`]
+//!   from an earlier term is dropped like any other stale message.
+//! - The leader accepts only increasing numbers from each process, so it never appends a proposal
+//!   twice or after rejecting it.
+//! - The leader appends a proposal only after its predecessor, so a lost message cannot reorder
+//!   proposals.
+
+use alloc::collections::BTreeMap;
+
+use crate::extensions::health::could_take_over;
+use crate::figure2::leader::Leader;
+use crate::figure2::server::Common;
+use crate::message::{AppendEntries, Body, Forward};
+use crate::{Entry, MemberId, Proposal, Raft, Rejection};
+
+/// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
+/// prefix and uses the lower 32 bits as a counter.
+pub fn prefix_of(number: u64) -> u32 {
+    (number >> 32) as u32
+}
+
+/// The leader's record of the proposals in its term.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Proposals {
+    prefixes: BTreeMap<u32, Prefix>,
+    /// The total size of all uncommitted entries.
+    uncommitted_bytes: usize,
+}
+
+/// The leader's state for one proposal number prefix in the current term.
+#[derive(Clone, Debug, Hash)]
+struct Prefix {
+    /// The replica and process that used the prefix first.
+    owner: (MemberId, u64),
+    /// The highest number that was appended or rejected.
+    seen: u64,
+    /// The highest number that was appended.
+    appended: u64,
+}
+
+impl Proposals {
+    pub(crate) fn new(common: &Common) -> Self {
+        let (first, last) = (common.commit_index + 1, common.log.last().index);
+        Self {
+            prefixes: BTreeMap::new(),
+            uncommitted_bytes: common.log.cached_bytes(first, last),
+        }
+    }
+
+    pub(crate) fn record_accepted(&mut self, number: u64) {
+        let prefix = self.prefixes.entry(prefix_of(number));
+        prefix.and_modify(|prefix| prefix.appended = number);
+    }
+
+    pub(crate) fn record_append(&mut self, entry: &Entry) {
+        self.uncommitted_bytes += entry.bytes();
+    }
+
+    /// Records that the commit index is about to advance to `index`.
+    pub(crate) fn record_commit(&mut self, common: &Common, index: u64) {
+        self.uncommitted_bytes -= common.log.cached_bytes(common.commit_index + 1, index);
+    }
+}
+
+/// Decides when a follower needs the commit index immediately. Otherwise, it receives the index
+/// with the next entries or heartbeat.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct CommitNotice {
+    /// The index of the follower's latest forwarded proposal, or of the first entry of this term.
+    /// Once that entry is committed, a proposal to an earlier leader that is not in the log is lost.
+    awaited: u64,
+    /// The last commit index that was sent to the follower.
+    sent: u64,
+}
+
+impl CommitNotice {
+    pub(crate) fn awaiting(awaited: u64) -> Self {
+        Self { awaited, sent: 0 }
+    }
+
+    pub(crate) fn record_sent(&mut self, request: &AppendEntries) {
+        self.sent = request.committed;
+    }
+
+    pub(crate) fn is_due(&self, common: &Common) -> bool {
+        self.sent < self.awaited.min(common.commit_index)
+    }
+
+    pub(crate) fn is_current(&self, common: &Common) -> bool {
+        self.sent == common.commit_index
+    }
+}
+
+impl Raft {
+    /// Forwards a proposal to the leader.
+    pub(crate) fn forward(&mut self, number: u64, proposal: Proposal) -> Result<(), Rejection> {
+        let leader = self.common.leader.ok_or(Rejection::NoLeader)?;
+        let forward = Forward { number, proposal };
+        self.common.send(leader, Body::Forward(forward));
+        Ok(())
+    }
+}
+
+impl Leader {
+    /// Appends a forwarded proposal. The leader replies only on rejection, because the follower
+    /// finds an accepted proposal in its own log.
+    pub(crate) fn handle_forward(
+        &mut self,
+        common: &mut Common,
+        from: MemberId,
+        process: u64,
+        Forward { number, proposal }: Forward,
+    ) {
+        if let Err(rejection) = self.accept_proposal(common, (from, process), number, proposal) {
+            common.send(from, Body::ForwardRejected(number, rejection));
+        } else if let Some(peer) = self.peers.get_mut(&from) {
+            peer.commit_notice.awaited = common.log.last().index;
+        }
+    }
+
+    /// Returns whether a proposal is next in order and may be appended. It is `false` for late and
+    /// duplicate proposals, which are dropped without a rejection.
+    pub(crate) fn admit_proposal(
+        &mut self,
+        common: &Common,
+        owner: (MemberId, u64),
+        number: u64,
+        proposal: &Proposal,
+    ) -> Result<bool, Rejection> {
+        let prefix = self.proposals.prefixes.entry(prefix_of(number));
+        let prefix = prefix.or_insert(Prefix {
+            owner,
+            seen: 0,
+            appended: 0,
+        });
+        if prefix.owner != owner {
+            return Err(Rejection::PrefixInUse);
+        }
+        if number <= prefix.seen {
+            return Ok(false);
+        }
+        prefix.seen = number;
+        if prefix.appended < proposal.after {
+            return Err(Rejection::Gap(prefix.appended));
+        }
+        self.check_capacity(common)?;
+        let version = common.membership().version;
+        match proposal.members_version {
+            Some(required) if required != version => Err(Rejection::VersionMismatch(version)),
+            _ => Ok(true),
+        }
+    }
+
+    /// Checks that this leader can take on more entries.
+    fn check_capacity(&self, common: &Common) -> Result<(), Rejection> {
+        if let Some(fault) = common.health.fault() {
+            let mut peers = self.peers.iter();
+            if !peers.any(|(id, peer)| could_take_over(common, *id, peer)) {
+                return Err(fault);
+            }
+        }
+        // If a witness, a learner or a replica with a full disk is elected, it transfers leadership
+        // as soon as it can, so it does not accept proposals.
+        if self.transfer.is_active() || !common.is_eligible_to_lead() {
+            return Err(Rejection::Transferring);
+        }
+        if self.proposals.uncommitted_bytes >= common.config.max_uncommitted_bytes {
+            return Err(Rejection::Busy);
+        }
+        Ok(())
+    }
+}

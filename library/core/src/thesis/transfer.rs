@@ -1,0 +1,164 @@
+//! Leadership transfer (thesis §3.10).
+//!
+//! The leader stops accepting proposals, brings the target's log up to date, and sends TimeoutNow,
+//! which makes the target start an election immediately. [`TransferReason`] lists the causes. An
+//! ineligible replica can be elected if it alone has the most up-to-date log.
+
+use crate::extensions::health::could_take_over;
+use crate::figure2::leader::{Leader, Progress};
+use crate::figure2::server::{Common, ServerState};
+use crate::message::{Body, VoteKind};
+use crate::{Campaign, MemberId, Raft, RaftEvent, ReplicaId, StepDown, TransferReason};
+
+/// The leadership transfers of one term.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Transfer {
+    active: Option<Attempt>,
+    /// The replica to which the leader most recently sent TimeoutNow.
+    last_target: Option<MemberId>,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Attempt {
+    to: MemberId,
+    reason: TransferReason,
+    /// When the leader aborts the transfer.
+    until: u64,
+    /// Whether TimeoutNow was sent.
+    is_sent: bool,
+}
+
+impl Transfer {
+    pub(crate) fn is_active(&self) -> bool {
+        self.active.is_some()
+    }
+
+    /// Returns whether the leader has sent TimeoutNow in this term.
+    pub(crate) fn was_attempted(&self) -> bool {
+        self.last_target.is_some()
+    }
+
+    /// See [`Raft::fingerprint`].
+    pub(crate) fn normalize(&mut self, now: u64) {
+        if let Some(attempt) = &mut self.active {
+            attempt.until = attempt.until.wrapping_sub(now);
+        }
+    }
+}
+
+impl Raft {
+    /// Starts a transfer on the leader, and forwards the request to the leader otherwise.
+    pub(crate) fn request_transfer(&mut self, to: Option<ReplicaId>) {
+        match (&mut self.state, self.common.leader) {
+            (ServerState::Leader(leader), _) => {
+                leader.transfer_leadership(&mut self.common, to, TransferReason::Requested)
+            }
+            (_, Some(leader)) => self.common.send(leader, Body::Transfer(to)),
+            (_, None) => {}
+        }
+    }
+
+    /// Handles TimeoutNow, with which the leader transfers leadership to this replica.
+    pub(crate) fn handle_timeout_now(&mut self, from: MemberId) {
+        let common = &self.common;
+        if common.leader == Some(from) && common.is_eligible_to_lead() && self.may_campaign() {
+            let transfer = RaftEvent::ElectionStarted(Campaign::Transfer(from.replica));
+            self.common.report(transfer);
+            self.become_candidate(VoteKind::Transfer);
+        }
+    }
+}
+
+impl Leader {
+    /// Starts a transfer to `to` or, if `to` is `None`, to the most up-to-date voter that is
+    /// eligible and in contact. Equally suitable voters are chosen in turn, so that a failed
+    /// transfer is retried with a different voter. The first attempt avoids slow voters.
+    pub(crate) fn transfer_leadership(
+        &mut self,
+        common: &mut Common,
+        to: Option<ReplicaId>,
+        reason: TransferReason,
+    ) {
+        let (members, last_target) = (common.membership(), self.transfer.last_target);
+        let is_possible =
+            |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
+        let rank = |id: MemberId, peer: &Progress| {
+            let is_ready = could_take_over(common, id, peer);
+            let is_fast = !peer.health.is_slow() && peer.match_index >= self.last_at_heartbeat;
+            let is_preferred = is_fast && last_target.is_none();
+            let is_next = last_target > Some(id);
+            (is_ready, is_preferred, peer.match_index, is_next)
+        };
+        let voters = self.peers.iter().filter(|(id, _)| is_possible(**id));
+        if let Some((&to, peer)) = voters.max_by_key(|(id, peer)| rank(**id, peer)) {
+            self.transfer.active = Some(Attempt {
+                to,
+                reason,
+                until: common.now.monotonic + peer.link.timeout(common),
+                is_sent: false,
+            });
+            self.send_timeout_now(common);
+        }
+    }
+
+    /// Aborts a transfer that has timed out, and starts the next one if necessary.
+    pub(crate) fn check_transfer(&mut self, common: &mut Common) {
+        let now = common.now.monotonic;
+        self.transfer.active.take_if(|attempt| now >= attempt.until);
+        self.transfer_if_ineligible(common);
+    }
+
+    /// Starts or completes a transfer after a follower's reply.
+    pub(crate) fn continue_transfer(&mut self, common: &mut Common) {
+        self.transfer_if_ineligible(common);
+        self.send_timeout_now(common);
+    }
+
+    /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
+    /// entire log. The leader does not wait for the entire log to be committed, because the voters
+    /// needed to commit it may be down.
+    fn transfer_if_ineligible(&mut self, common: &mut Common) {
+        if self.transfer.is_active() || common.is_eligible_to_lead() {
+            return;
+        }
+        let last = common.log.last().index;
+        let mut peers = self.peers.iter();
+        if peers.any(|(id, peer)| could_take_over(common, *id, peer) && peer.match_index >= last) {
+            self.transfer_leadership(common, None, TransferReason::Ineligible);
+        }
+    }
+
+    pub(crate) fn transfer_to_higher_priority(&mut self, common: &mut Common) {
+        if self.transfer.is_active() {
+            return;
+        }
+        let (peers, caught_up) = (&self.peers, self.last_at_heartbeat);
+        if let Some(to) = self.priorities.take_successor(common, peers, caught_up) {
+            self.transfer_leadership(common, Some(to), TransferReason::Priority);
+        }
+    }
+
+    /// Sends TimeoutNow once the target has the entire log.
+    fn send_timeout_now(&mut self, common: &mut Common) {
+        let Some(attempt) = &mut self.transfer.active else {
+            return;
+        };
+        let peer = self.peers.get(&attempt.to);
+        let has_all = peer.is_some_and(|peer| peer.match_index == common.log.last().index);
+        if has_all && !attempt.is_sent {
+            attempt.is_sent = true;
+            self.transfer.last_target = Some(attempt.to);
+            common.send(attempt.to, Body::TimeoutNow);
+        }
+    }
+
+    /// Reports that the leader steps down because of a higher term, which a transfer may explain.
+    pub(crate) fn report_higher_term(&self, common: &mut Common, from: MemberId) {
+        common.report(RaftEvent::SteppedDown(match self.transfer.active {
+            Some(attempt) if attempt.is_sent && attempt.to == from => {
+                StepDown::Transferred(from.replica, attempt.reason)
+            }
+            _ => StepDown::HigherTerm(from.replica),
+        }));
+    }
+}
