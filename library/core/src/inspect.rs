@@ -192,7 +192,7 @@ impl Raft {
     }
 
     /// Hashes the replica's entire state except the random number generator and the measured
-    /// delays. Times are hashed relative to the current time. Replicas with equal fingerprints
+    /// delays. Timers are hashed relative to the current time. Replicas with equal fingerprints
     /// differ only in their timeouts. Take the pending outputs before calling this method.
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         let mut copy = self.clone();
@@ -211,7 +211,7 @@ impl Raft {
         }
         common.disk.normalize(now);
         common.reads.normalize();
-        common.timeouts.normalize();
+        common.timeouts.normalize(now);
         self.promise.normalize(now);
         self.timing.normalize(now);
         self.failed_terms = FailedTerms::default();

@@ -10,8 +10,8 @@
 //!      +--- a leader or a higher term +--------- a higher term --+
 //! ```
 //!
-//! Each election is preceded by a *pre-vote* (thesis §9.6), a trial run that changes no term. To
-//! read basic Raft, assume that it always succeeds.
+//! Each election is preceded by a *pre-vote* (thesis §9.6), a trial run that uses the candidate
+//! state but changes no term or vote. To read basic Raft, assume that it always succeeds.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -31,7 +31,7 @@ pub(crate) struct Candidate {
 }
 
 impl Raft {
-    /// Figure 2, RequestVote RPC: handles the request of the candidate `from`, whose term is `term`.
+    /// Figure 2, RequestVote RPC: handles the request of the candidate `from` in its `term`.
     pub(crate) fn handle_request_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
         if request.kind == VoteKind::PreVote {
             return self.handle_pre_vote(from, term, request); // Thesis §9.6
@@ -80,10 +80,11 @@ impl Raft {
     // ANCHOR_END: is_up_to_date
 
     /// Figure 2, Followers, rule 2, and Candidates, rule 4: starts a new election when the election
-    /// timeout elapses. If the pre-vote succeeds, [`become_candidate`](Self::become_candidate) is
-    /// the next step.
+    /// timeout elapses. Once a quorum has granted the pre-vote, [`count_vote`](Self::count_vote)
+    /// calls [`become_candidate`](Self::become_candidate).
     pub(crate) fn handle_election_timeout(&mut self) {
         self.common.reset_election_timer();
+        // Extension: a replica that has granted the leader a lease waits until it expires.
         if !self.promise.is_binding(&self.common) {
             self.start_pre_vote(); // Thesis §9.6
         }
@@ -93,13 +94,13 @@ impl Raft {
     /// Figure 2, Candidates, rule 1: increments the term, votes for itself, resets the election
     /// timer, and requests votes from all other voters.
     pub(crate) fn become_candidate(&mut self, kind: VoteKind) {
-        // Leaving the pre-vote resets the election timer.
+        // This enters the new term, and resets the election timer because it ends the pre-vote.
         self.become_follower(self.common.current_term + 1, None);
         self.common.vote_for(self.common.config.id);
         let request = self.start_campaign(kind);
         for voter in self.common.other_voters() {
             // The term, the vote and the last log position in the request must be durable before
-            // the request is sent.
+            // the request is sent. The write of the vote includes all pending entries.
             let request = Body::RequestVote(request);
             self.common.send_once_durable(voter, request);
         }
@@ -109,7 +110,7 @@ impl Raft {
     /// Enters the candidate state, and returns the request to send to the other voters.
     pub(crate) fn start_campaign(&mut self, kind: VoteKind) -> RequestVote {
         let request = RequestVote {
-            last: self.common.log.last(),
+            last: self.common.log.last(), // `lastLogIndex` and `lastLogTerm`
             kind,
             number: self.common.outbox.next_number(),
             sent: self.common.now.monotonic,
@@ -151,7 +152,9 @@ impl Raft {
             return;
         }
         if candidate.request.kind == VoteKind::PreVote {
-            self.finish_pre_vote(); // Thesis §9.6
+            if self.may_start_election() {
+                self.become_candidate(VoteKind::Vote);
+            }
         } else if votes.contains(&self.common.config.id) {
             // The candidate's own vote is durable, which shows that its disk works.
             self.become_leader();

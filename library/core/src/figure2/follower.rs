@@ -14,8 +14,8 @@ use crate::{Entry, EntryKind, LogId, MemberId, Raft};
 /// A follower's replication state, which is reset when the term changes.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct FollowerState {
-    /// The highest index at which this log is known to match the leader's. The paper calls it the
-    /// "index of last new entry".
+    /// The highest index at which this log is known to match the leader's. It takes the place of
+    /// the paper's "index of last new entry", and accumulates over the requests of a term.
     verified: u64,
     /// The leader's commit index.
     leader_commit: u64,
@@ -61,6 +61,7 @@ impl Raft {
         // even if a snapshot has replaced them (Leader Completeness, Raft §5.4).
         let prev = request.prev.index;
         if prev > common.commit_index && !common.log.contains(request.prev) {
+            // The hint is the last position at which the logs may still match.
             let hint = common.log.find_conflict_by_term(request.prev);
             let outcome = AppendOutcome::Rejected { prev, hint };
             return common.send(from, reply(common, request.stamp, 0, outcome));
@@ -81,7 +82,8 @@ impl Raft {
         witness::compact(common, request.compact_to); // Extension
     }
 
-    /// Handles a heartbeat that has no consistency check, and may therefore overtake entries.
+    /// Extension: handles a [`Heartbeat`] message. Unlike the paper's heartbeat, which is an empty
+    /// AppendEntries, it has no consistency check, and may therefore overtake entries.
     pub(crate) fn handle_heartbeat(&mut self, from: MemberId, heartbeat: Heartbeat) {
         self.follow_leader(from, heartbeat.stamp);
         let follower = &mut self.follower;
@@ -127,8 +129,8 @@ impl Raft {
         );
     }
 
-    /// Prepares the acknowledgment of the write that has just begun, so that the caller can send it
-    /// right after the sync, without waiting for [`acknowledge`](Self::acknowledge).
+    /// Extension: prepares the acknowledgment of the write that has just begun, so that the caller
+    /// can send it right after the sync, without waiting for [`acknowledge`](Self::acknowledge).
     ///
     /// The acknowledgment remains valid even if this replica enters a later term before the sync
     /// completes. The entries were already in the log when the replica voted in the later term, so
@@ -164,7 +166,8 @@ impl FollowerState {
             return matched;
         };
         if log.term_at(matched) > Some(first_new.position.term) {
-            // The request conflicts with committed entries, so no correct leader has sent it.
+            // Terms never decrease in a log, so the request conflicts with the committed entries
+            // that were skipped above. No correct leader sends it.
             return matched;
         }
         if matched < log.last().index {

@@ -46,8 +46,8 @@ pub(crate) type Peers = BTreeMap<MemberId, Progress>;
 pub(crate) struct Progress {
     /// Figure 2: the index of the next entry to send. Invariant: `match_index < next_index`.
     pub(crate) next_index: u64,
-    /// Figure 2: the highest index that is known to be replicated and durable on the follower. It
-    /// decreases only if the follower restarts or loses entries.
+    /// Figure 2: the highest index that is known to be replicated and durable on the follower.
+    /// Extension: it is reset if the follower restarts (`detect_restart`) or has lost entries.
     pub(crate) match_index: u64,
 
     // Thesis and extensions.
@@ -114,14 +114,17 @@ impl Leader {
 
     /// Figure 2, Leaders, rule 1: sends heartbeats at a fixed interval, so that no follower's
     /// election timeout elapses. A heartbeat is an AppendEntries without entries.
+    ///
+    /// Heartbeats also repair losses. If the last entries that were sent have not arrived, the
+    /// follower rejects the heartbeat, and the leader sends them again.
     pub(crate) fn handle_heartbeat_timeout(&mut self, common: &mut Common) {
         for (&to, peer) in &mut self.peers {
             if peer.postpone_heartbeat(common) {
                 continue; // Thesis §10.2.2: recent entries have served as the heartbeat.
             }
             peer.send_append_entries(common, to, Arc::default());
-            // On a slow link, entries in flight can delay that request by more than an election
-            // timeout, so also send a message that can overtake them.
+            // Extension: on a slow link, entries in flight can delay that request by more than an
+            // election timeout, so also send a message that can overtake them.
             if peer.is_in_flight() {
                 peer.send_heartbeat(common, to);
             }
@@ -131,6 +134,7 @@ impl Leader {
 
     /// Figure 2, Leaders, rule 2: appends a client's command to the log. The client gets its
     /// response when the entry with its proposal `number` is applied (`Common::apply_committed`).
+    /// `owner` identifies the replica and the process that chose the number.
     pub(crate) fn accept_proposal(
         &mut self,
         common: &mut Common,
@@ -165,6 +169,9 @@ impl Leader {
     }
 
     /// Figure 2, Leaders, rule 3: sends each follower the entries from its `next_index` on.
+    ///
+    /// `may_send` allows one request at a time until the logs match, and then a limited number of
+    /// requests in flight (thesis §10.2.2).
     pub(crate) fn replicate(&mut self, common: &mut Common) {
         let (last, max_bytes) = (common.log.last().index, common.config.max_message_bytes);
         for (&to, peer) in &mut self.peers {
@@ -237,8 +244,8 @@ impl Leader {
     }
 
     // ANCHOR: commit
-    /// Figure 2, Leaders, rule 4: advances the commit index to the highest index `n` that is durable
-    /// on a majority, if the entry at `n` is from the current term (Raft §5.4.2 and Figure 8).
+    /// Figure 2, Leaders, rule 4: advances the commit index to the highest index `n` that is
+    /// durable on a majority, if that entry is from the current term (Raft §5.4.2 and Figure 8).
     pub(crate) fn commit(&mut self, common: &mut Common) {
         let durable = common.log.durable();
         let n = reached_by_quorum(common, &self.peers, durable, |peer| peer.match_index);
@@ -306,9 +313,10 @@ impl Progress {
     /// Figure 2, AppendEntries RPC: sends a request.
     fn send_append_entries(&mut self, common: &mut Common, to: MemberId, entries: Arc<[Entry]>) {
         let request = AppendEntries {
+            // `prevLogIndex` and `prevLogTerm`
             prev: common.log.position_at(self.next_index - 1),
             entries,
-            committed: common.commit_index,
+            committed: common.commit_index, // `leaderCommit`
             // Thesis and extensions.
             stamp: self.link.next_stamp(common),
             compact_to: self.compaction.index(),
@@ -320,7 +328,8 @@ impl Progress {
         common.send(to, Body::AppendEntries(request));
     }
 
-    /// Sends a heartbeat that has no consistency check, and may therefore overtake entries.
+    /// Extension: sends a [`Heartbeat`] message, which has no consistency check, and may therefore
+    /// overtake entries.
     pub(crate) fn send_heartbeat(&self, common: &mut Common, to: MemberId) {
         let heartbeat = Heartbeat {
             committed: common.commit_index,

@@ -1,19 +1,25 @@
 //! Figure 2 of the Raft paper: "State", and the rules for "All Servers".
 //!
 //! Read this file first, and then `election.rs`, `follower.rs` and `leader.rs`. Comments that begin
-//! with "Figure 2" mark the paper's rules. You can skip the calls that are marked "Thesis" or
-//! "Extension". The code differs from the paper in these ways:
+//! with "Figure 2" mark the paper's rules, which are numbered in the order of its bullets. Calls
+//! that are marked "Thesis" or "Extension" add to basic Raft, and you need not follow them.
 //!
-//! - A server is a *replica*, a configuration is a *membership*, and a majority of the voters is a
-//!   *quorum*. A `LogId` is the index and term of an entry.
+//! A [`Raft`] is one server. It consists of [`Common`], a [`ServerState`], a [`FollowerState`] and
+//! the state of some extensions. The code differs from the paper in these ways:
+//!
+//! - A server is a *replica*, and a [`MemberId`] identifies it. A configuration is a *membership*,
+//!   its voting members are *voters*, and a majority of them is a *quorum*.
+//! - A `LogId` is the position of an entry. Positions are ordered by term, and then by index.
 //! - An RPC is two messages, a request and a reply. The sender's id and term are in the envelope
-//!   ([`Message`]), which stands for the arguments `term`, `leaderId` and `candidateId`.
-//! - There is no I/O. A function adds messages, disk writes and entries to apply to [`Common::out`],
-//!   and the caller reports later that a write is *durable* or that entries are applied.
+//!   ([`Message`]), which stands for the arguments `term`, `leaderId` and `candidateId`. A reply
+//!   repeats the *stamp* of its request, which includes a sequence number and the send time.
+//! - There is no I/O. A function adds messages, disk writes and entries to apply to
+//!   [`Common::out`], and the caller reports later that a write is *durable* or that entries are
+//!   applied. The *hard state* is the persistent state other than the log.
 //!
-//! `raft.rs` calls the `handle_` functions when a message arrives or a timer expires. After each
-//! batch of inputs, it calls `persist`, `replicate` (on the leader) or `acknowledge` (on a
-//! follower), and `apply_committed`.
+//! `raft.rs` starts the election timer at startup, and calls the `handle_` functions when a message
+//! arrives or a timer expires. After each batch of inputs, it calls `persist`, `replicate` (on the
+//! leader) or `acknowledge` (on a follower), and `apply_committed`.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -99,7 +105,8 @@ impl Raft {
     ///
     /// The replica does not wait for the disk. Instead, it holds back each reply until the state
     /// that the reply depends on is durable: see [`Common::send_once_durable`] for votes, and
-    /// [`acknowledge`](Self::acknowledge) for entries.
+    /// [`acknowledge`](Self::acknowledge) for entries. A rejection of entries promises nothing, so
+    /// it is sent immediately.
     pub(crate) fn persist(&mut self) {
         let common = &mut self.common;
         if !common.disk.has_unwritten() && !common.log.has_unwritten() {
@@ -190,7 +197,8 @@ impl Raft {
 }
 
 impl Common {
-    /// Creates the state at startup. On the first start, the term is zero and the log is empty.
+    /// Creates the state at startup. On the first start, the term is zero, there is no vote, and
+    /// the log is empty.
     pub(crate) fn new(config: Config, restored: Restored, now: Now) -> Self {
         let hard_state = restored.hard_state;
         let log = Log::new(restored);
@@ -222,6 +230,9 @@ impl Common {
 
     /// Figure 2, All Servers, rule 1: passes the committed entries after `last_applied` to the
     /// state machine, in order and in batches. They must also be durable on this replica.
+    ///
+    /// The caller applies them, and responds to each waiting client with the result of its entry
+    /// (Figure 2, Leaders, rule 2).
     pub(crate) fn apply_committed(&mut self) {
         let first = self.applying.back().unwrap_or(&self.last_applied) + 1;
         let last = self.commit_index.min(self.log.durable());
@@ -284,7 +295,7 @@ impl Common {
     /// Returns the membership in effect, which is the latest one in the log, whether or not it is
     /// committed (Raft §6).
     pub(crate) fn membership(&self) -> &Membership {
-        self.log.membership_at(self.log.last().index)
+        self.log.membership_at(u64::MAX)
     }
     // ANCHOR_END: membership
 

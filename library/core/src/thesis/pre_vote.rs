@@ -67,12 +67,10 @@ impl Raft {
     }
     // ANCHOR_END: handle_pre_vote
 
-    /// Starts the election once a quorum has granted the pre-vote, unless this replica has lost
-    /// entries that it acknowledged. It would then reject its own log, like any other candidate's.
-    pub(crate) fn finish_pre_vote(&mut self) {
-        if self.may_campaign() && self.is_up_to_date(self.common.log.last()) {
-            self.become_candidate(VoteKind::Vote);
-        }
+    /// Returns whether an election may follow a successful pre-vote. A replica that has lost
+    /// entries after acknowledging them rejects its own log, like that of any other candidate.
+    pub(crate) fn may_start_election(&self) -> bool {
+        self.may_campaign() && self.is_up_to_date(self.common.log.last())
     }
 
     /// Rejects a vote request without adopting its term if this replica supports a leader, and

@@ -73,7 +73,8 @@ impl Proposals {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct CommitNotice {
     /// The index of the follower's latest forwarded proposal, or of the first entry of this term.
-    /// Once that entry is committed, a proposal to an earlier leader that is not in the log is lost.
+    /// Once that entry is committed, a proposal to an earlier leader that is not in the log is
+    /// lost.
     awaited: u64,
     /// The last commit index that was sent to the follower.
     sent: u64,

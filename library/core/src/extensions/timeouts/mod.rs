@@ -115,8 +115,11 @@ impl Timeouts {
     }
 
     /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self) {
+    pub(crate) fn normalize(&mut self, now: u64) {
         self.estimator = Estimator::default();
+        if let Some((_, until)) = &mut self.crash {
+            *until = until.saturating_sub(now);
+        }
     }
 }
 
