@@ -1,44 +1,78 @@
-//! Establishes a connection by resolving its address and racing several attempts. Each step is
-//! cancelled if the link is stopped.
+//! Establishes an outgoing connection. Each step blocks, and ends early if the link is stopped.
 
-use std::io;
+use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::hello::EndpointId;
+use crate::Reason;
+use crate::error::Failure;
+use crate::handshake::read_reply;
+use crate::hello::{EndpointId, Greeting, HandshakeReply};
 use crate::link::{Connection, Link};
-use crate::parallel_dial::{DialError, ParallelDial};
 use crate::shared::Shared;
+use crate::stream::Stream;
 
-/// Returns a non-blocking connection that is ready for frames, and the endpoint that it leads to.
-pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<(Connection, EndpointId), DialError> {
-    let address = &link.address;
-    let targets = resolve(address, || link.is_stopped())
-        .map_err(|error| io::Error::other(format!("cannot resolve {address}: {error}")))?;
-    ParallelDial::new(link, shared, targets).run()
+/// Returns a connection that is ready for frames, and the endpoint that it leads to.
+pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<(Connection, EndpointId), Failure> {
+    let stream = connect(link, shared.options.connect_timeout).map_err(Failure::Io)?;
+    stream.set_deadline(Instant::now() + shared.options.handshake_timeout);
+    let greeting = Greeting {
+        endpoint: shared.id,
+        class: link.class,
+    };
+    let (session, reply) = if let Some(tls) = &shared.tls {
+        let mut session = tls.connect(&link.address, &stream, &greeting.encode())?;
+        let reply = read_reply(&mut session.reader(&stream))?;
+        (Some(session), reply)
+    } else {
+        (&*stream).write_all(&greeting.encode())?;
+        (None, read_reply(&mut &*stream)?)
+    };
+    match reply {
+        HandshakeReply::Welcome(endpoint) => Ok((Connection { stream, session }, endpoint)),
+        HandshakeReply::Rejected(text) => Err(Reason::ByPeer(text).into()),
+    }
 }
 
-/// Resolves `address`, which happens on every dial. The lookup runs on its own thread because it
-/// cannot be interrupted and must not delay shutdown.
-fn resolve(address: &str, is_cancelled: impl Fn() -> bool) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(literal) = address.parse() {
+/// Tries each address that the link's address resolves to, and returns the first connection or the
+/// last error.
+fn connect(link: &Link, timeout: Duration) -> io::Result<Arc<Stream>> {
+    let targets = resolve(link)
+        .map_err(|error| io::Error::other(format!("cannot resolve {}: {error}", link.address)))?;
+    let mut result = Err(ErrorKind::AddrNotAvailable.into());
+    for target in targets {
+        result = result.or_else(|_| connect_to(target, link, timeout));
+    }
+    result
+}
+
+fn connect_to(target: SocketAddr, link: &Link, timeout: Duration) -> io::Result<Arc<Stream>> {
+    let stream = Arc::new(Stream::start_connecting(target)?);
+    link.dialing(&stream);
+    stream.set_deadline(Instant::now() + timeout);
+    stream.wait_until_connected()?;
+    Ok(stream)
+}
+
+/// Resolves the link's address. This happens on every dial, because a name can move to another
+/// host. The lookup has its own thread because it cannot be interrupted and must not delay
+/// shutdown.
+fn resolve(link: &Link) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(literal) = link.address.parse() {
         return Ok(vec![literal]);
     }
-    let (answer, answered) = mpsc::channel();
-    let name = address.to_owned();
+    let (sender, receiver) = mpsc::channel();
+    let name = link.address.clone();
     thread::Builder::new()
         .name("little-raft-resolve".into())
-        .spawn(move || {
-            let found = name.as_str().to_socket_addrs();
-            let _ = answer.send(found.map(|addresses| addresses.collect()));
-        })?;
+        .spawn(move || sender.send(name.to_socket_addrs().map(Vec::from_iter)))?;
     loop {
-        match answered.recv_timeout(Duration::from_millis(50)) {
-            Ok(found) => return found,
-            Err(mpsc::RecvTimeoutError::Timeout) if !is_cancelled() => {}
-            Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+        match receiver.recv_timeout(Duration::from_millis(50)) {
+            Ok(targets) => return targets,
+            Err(mpsc::RecvTimeoutError::Timeout) if !link.is_stopped() => {}
+            Err(_) => return Err(ErrorKind::TimedOut.into()),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
@@ -14,12 +14,9 @@ use littleraft_core::message::Body;
 use crate::acceptor;
 use crate::inbound::Inbound;
 use crate::link::{Frame, Link};
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 use crate::wake::Waker;
-use crate::{BindError, Counts, Handler, Options, Tls, frame};
-
-/// The listen backlog. A dialer that finds the backlog full retries only after a second.
-const BACKLOG: i32 = 4096;
+use crate::{BindError, Handler, Options, Reason, Side, Tls, frame, lock};
 
 /// A bound address that is not accepting connections yet. Incoming connections wait until
 /// [`Listener::start`] is called.
@@ -79,9 +76,6 @@ impl Listener {
             stopping: false.into(),
             accepting: Mutex::default(),
             threads: Mutex::default(),
-            dropped: AtomicU64::new(0),
-            rejected: AtomicU64::new(0),
-            faults: AtomicU64::new(0),
             reported: Mutex::default(),
         });
         let tcp = Tcp {
@@ -141,45 +135,9 @@ impl Tcp {
     /// The address has the form `host:port`, and a host name is resolved on every dial.
     pub fn send(&self, address: &str, message: &Message) {
         let shared = &self.endpoint.shared;
-        let link = match shared.link(address, message.class()) {
-            Ok(link) => link,
-            Err(_) if shared.is_stopping() => return,
-            Err(error) => {
-                shared.count_dropped(1);
-                return shared.handler.unreachable(address, &error);
-            }
-        };
-        let bytes = frame::encode(message);
-        let payload_bytes = bytes.len() - frame::HEADER_BYTES;
-        if payload_bytes > shared.options.max_frame_bytes {
-            link.report_too_big(payload_bytes);
-            return shared.count_dropped(1);
-        }
-        let pipelined = match &message.body {
-            Body::AppendEntries(append) => !append.entries.is_empty(),
-            Body::InstallSnapshot(_) => true,
-            _ => false,
-        };
-        let frame = Frame {
-            bytes,
-            pipelined,
-            is_connection_bound: false,
-        };
-        shared.count_dropped(link.enter_term(message.term) + link.send(frame));
-    }
-
-    /// Returns the addresses that this endpoint has sent to recently.
-    pub fn peers(&self) -> Vec<String> {
-        self.endpoint.shared.peers().keys().cloned().collect()
-    }
-
-    /// Returns the current failure counters.
-    pub fn counts(&self) -> Counts {
-        let shared = &self.endpoint.shared;
-        Counts {
-            dropped: shared.dropped.load(Ordering::Relaxed),
-            rejected: shared.rejected.load(Ordering::Relaxed),
-            faults: shared.faults.load(Ordering::Relaxed),
+        match self.endpoint.send(address, message) {
+            Err(error) if !shared.is_stopping() => shared.handler.unreachable(address, &error),
+            _ => {}
         }
     }
 
@@ -194,6 +152,27 @@ impl Tcp {
 }
 
 impl Endpoint {
+    /// Returns an error if this message or earlier ones were dropped.
+    fn send(&self, address: &str, message: &Message) -> io::Result<()> {
+        let shared = &self.shared;
+        let link = shared.link(address, message.class())?;
+        let encoded = frame::encode(message);
+        let bytes = encoded.len() - frame::HEADER_BYTES;
+        let limit = shared.options.max_frame_bytes;
+        if bytes > limit {
+            let reason = Reason::TooBig { bytes, limit };
+            shared.reject(Side::Dialing, address, reason.clone());
+            return Err(io::Error::other(reason));
+        }
+        let pipelined = match &message.body {
+            Body::AppendEntries(append) => !append.entries.is_empty(),
+            Body::InstallSnapshot(_) => true,
+            _ => false,
+        };
+        link.enter_term(message.term);
+        link.send(Frame::new(encoded, pipelined))
+    }
+
     fn stop(&self) {
         let shared = &self.shared;
         {
@@ -216,7 +195,6 @@ impl Endpoint {
 
 fn listen(address: &str) -> Result<(TcpListener, SocketAddr), BindError> {
     let bound = TcpListener::bind(address).and_then(|socket| {
-        socket2::SockRef::from(&socket).listen(BACKLOG)?;
         let local = socket.local_addr()?;
         Ok((socket, local))
     });

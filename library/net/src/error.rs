@@ -81,7 +81,10 @@ pub enum Reason {
     /// The remote side does not use this protocol.
     #[error("received data is not a Little Raft handshake")]
     Foreign,
-    /// The handshake timed out or ended prematurely.
+    /// This replica has reached its limit of concurrent handshakes or of connections.
+    #[error("too many connections; restrict the peer port to the cluster's replicas")]
+    TooManyConnections,
+    /// The handshake timed out.
     #[error("the handshake was not completed in time")]
     Unfinished,
     /// A frame is corrupt.
@@ -101,4 +104,31 @@ pub enum Reason {
     /// A frame arrived too slowly.
     #[error("timed out waiting for the rest of a message")]
     TooSlow,
+}
+
+/// The reason why a connection was not established or has ended.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The network has failed, or the peer has closed the connection.
+    Io(io::Error),
+    /// Either side has rejected the other.
+    Rejected(Reason),
+}
+
+/// Classifies an error that occurs during the handshake.
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::TimedOut => Self::Rejected(Reason::Unfinished),
+            // Sockets never return this kind, but rustls does.
+            io::ErrorKind::InvalidData => Self::Rejected(Reason::Tls(error.to_string())),
+            _ => Self::Io(error),
+        }
+    }
+}
+
+impl From<Reason> for Failure {
+    fn from(reason: Reason) -> Self {
+        Self::Rejected(reason)
+    }
 }

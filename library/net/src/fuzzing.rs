@@ -7,11 +7,10 @@ use bytes::Bytes;
 use littleraft_core::Message;
 use littleraft_core::message::MessageClass;
 
-use crate::frame::{self, End, Frames};
-use crate::hello::{
-    Greeting, HEAD_BYTES, HandshakeReply, answer_head, check_body, check_version, greeting_head,
-};
-use crate::{Options, Reason};
+use crate::error::Failure;
+use crate::frame::{self, Frames};
+use crate::hello::{Greeting, HandshakeReply};
+use crate::{Options, Reason, handshake};
 
 /// Encodes a message as a frame.
 pub fn frame(message: &Message) -> Bytes {
@@ -23,15 +22,8 @@ pub fn frame(message: &Message) -> Bytes {
 /// # Errors
 /// Fails if a frame is invalid.
 pub fn frames(source: &mut impl Read, options: &Options) -> Result<Vec<Bytes>, Reason> {
-    let mut frames = Frames::new(options);
-    let mut payloads = Vec::new();
-    loop {
-        match frames.next(source) {
-            Ok(payload) => payloads.push(payload),
-            Err(End::Closed) => return Ok(payloads),
-            Err(End::Fault(reason)) => return Err(reason),
-        }
-    }
+    let mut frames = Frames::new(source, options);
+    std::iter::from_fn(|| frames.next().transpose()).collect()
 }
 
 /// Encodes a dialer's greeting.
@@ -47,12 +39,9 @@ pub fn greeting(endpoint: u64) -> Bytes {
 ///
 /// # Errors
 /// Fails if the bytes are not a valid greeting.
-pub fn read_greeting(bytes: &[u8]) -> Result<u64, Reason> {
-    let (head, rest) = split(bytes)?;
-    let (version, length) = greeting_head(head)?;
-    check_version(version)?;
-    let body = check_body(head, part(rest, length)?)?;
-    Greeting::decode(body).map(|greeting| greeting.endpoint)
+pub fn read_greeting(mut bytes: &[u8]) -> Result<u64, Reason> {
+    let greeting = handshake::read_greeting(&mut bytes).map_err(reason)?;
+    Ok(greeting.endpoint)
 }
 
 /// Encodes an acceptor's answer, which is either its endpoint ID or a rejection message.
@@ -67,22 +56,16 @@ pub fn answer(answer: Result<u64, String>) -> Bytes {
 ///
 /// # Errors
 /// Fails if the bytes are not a valid answer.
-pub fn read_answer(bytes: &[u8]) -> Result<Result<u64, String>, Reason> {
-    let (head, rest) = split(bytes)?;
-    let (version, length) = answer_head(head)?;
-    let body = check_body(head, part(rest, length)?)?;
-    Ok(match HandshakeReply::decode(version, body)? {
+pub fn read_answer(mut bytes: &[u8]) -> Result<Result<u64, String>, Reason> {
+    Ok(match handshake::read_reply(&mut bytes).map_err(reason)? {
         HandshakeReply::Welcome(endpoint) => Ok(endpoint),
         HandshakeReply::Rejected(text) => Err(text),
     })
 }
 
-fn split(bytes: &[u8]) -> Result<([u8; HEAD_BYTES], &[u8]), Reason> {
-    let (head, rest) = bytes.split_first_chunk().ok_or(Reason::Unfinished)?;
-    Ok((*head, rest))
-}
-
-fn part(rest: &[u8], length: usize) -> Result<Vec<u8>, Reason> {
-    let part = rest.get(..length).ok_or(Reason::Unfinished)?;
-    Ok(part.to_vec())
+fn reason(failure: Failure) -> Reason {
+    match failure {
+        Failure::Io(_) => Reason::Unfinished,
+        Failure::Rejected(reason) => reason,
+    }
 }

@@ -1,87 +1,83 @@
-//! Tracks accepted connections during and after their handshake.
+//! Tracks and limits the accepted connections.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::ptr;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use littleraft_core::message::MessageClass;
 
-use crate::hello::EndpointId;
-use crate::shared::lock;
+use crate::hello::{EndpointId, Greeting};
 use crate::stream::Stream;
+use crate::{Reason, lock};
 
-/// The accepted connections, numbered in the order in which their threads were spawned.
+/// The maximum number of concurrent handshakes. Each of them occupies a thread until its deadline.
+const MAX_HANDSHAKES: usize = 64;
+
+/// The accepted connections, oldest first.
 #[derive(Default)]
 pub(crate) struct Inbound {
-    connections: Mutex<BTreeMap<u64, Connection>>,
+    connections: Mutex<Vec<Connection>>,
 }
 
 struct Connection {
-    stream: Arc<Stream>,
-    /// The peer and message class, once the greeting has been received.
-    sender: Option<(EndpointId, MessageClass)>,
-    /// Whether the connection has carried a message.
-    is_used: bool,
+    /// The reader thread owns the stream, so the connection ends when that thread does.
+    stream: Weak<Stream>,
+    /// `None` during the handshake.
+    greeting: Option<Greeting>,
 }
 
 impl Inbound {
-    /// Registers a connection before its thread is spawned.
-    pub(crate) fn begin(&self, number: u64, stream: Arc<Stream>) {
-        let connection = Connection {
-            stream,
-            sender: None,
-            is_used: false,
-        };
-        lock(&self.connections).insert(number, connection);
-    }
-
-    /// Records a connection's greeting. Above `limit` established connections, closes the oldest
-    /// one that has carried no message, which may be this one.
-    pub(crate) fn add_peer(&self, number: u64, sender: (EndpointId, MessageClass), limit: usize) {
-        let mut connections = lock(&self.connections);
-        if let Some(connection) = connections.get_mut(&number) {
-            connection.sender = Some(sender);
+    /// Registers a new connection, unless there are too many handshakes or `limit` connections.
+    pub(crate) fn admit(&self, stream: &Arc<Stream>, limit: usize) -> Result<(), Reason> {
+        let mut connections = self.open();
+        let handshakes = connections.iter().filter(|one| one.greeting.is_none());
+        if handshakes.count() >= MAX_HANDSHAKES || connections.len() >= limit {
+            return Err(Reason::TooManyConnections);
         }
-        let peers = connections.values().filter(|one| one.sender.is_some());
-        let excess = peers.clone().count().saturating_sub(limit);
-        peers
-            .filter(|one| !one.is_used)
-            .take(excess)
-            .for_each(close);
+        connections.push(Connection {
+            stream: Arc::downgrade(stream),
+            greeting: None,
+        });
+        Ok(())
     }
 
-    /// Records the first message on a peer's connection and closes its older connections of the
-    /// same class, which the peer has evidently abandoned. They cannot be closed earlier, because
-    /// the peer may have dialed several times and can choose any of the connections.
-    pub(crate) fn is_used(&self, number: u64) {
-        let mut connections = lock(&self.connections);
-        let Some(used) = connections.get_mut(&number) else {
-            return;
-        };
-        used.is_used = true;
-        let sender = used.sender;
-        let older = connections.range(..number).map(|(_, one)| one);
-        let replaced = older.filter(|one| one.sender == sender);
-        replaced.for_each(close);
-    }
-
-    pub(crate) fn ended(&self, number: u64) {
-        lock(&self.connections).remove(&number);
+    /// Records the greeting on `stream`, and closes the older connections with the same greeting.
+    /// Their dialer has abandoned them, because it uses one connection for each class.
+    pub(crate) fn greeted(&self, stream: &Stream, greeting: Greeting) {
+        for connection in self.open().iter_mut() {
+            if ptr::eq(connection.stream.as_ptr(), stream) {
+                connection.greeting = Some(greeting);
+                return;
+            }
+            if connection.greeting == Some(greeting) {
+                connection.close();
+            }
+        }
     }
 
     /// Returns whether `peer` has an inbound connection. One for snapshots does not count, because
     /// the peer may have abandoned it without replacing it.
     pub(crate) fn has_connection_from(&self, peer: EndpointId) -> bool {
-        let connections = lock(&self.connections);
-        let mut senders = connections.values().filter_map(|one| one.sender);
-        senders.any(|(sender, class)| sender == peer && class != MessageClass::Snapshot)
+        let connections = self.open();
+        let mut greetings = connections.iter().filter_map(|one| one.greeting);
+        greetings.any(|one| one.endpoint == peer && one.class != MessageClass::Snapshot)
     }
 
     pub(crate) fn close_all(&self) {
-        lock(&self.connections).values().for_each(close);
+        self.open().iter().for_each(Connection::close);
+    }
+
+    /// Returns the connections whose reader thread is still running.
+    fn open(&self) -> MutexGuard<'_, Vec<Connection>> {
+        let mut connections = lock(&self.connections);
+        connections.retain(|one| one.stream.strong_count() > 0);
+        connections
     }
 }
 
-/// Closes a connection. Its reader thread detects this and unregisters it.
-fn close(connection: &Connection) {
-    connection.stream.shutdown();
+impl Connection {
+    fn close(&self) {
+        if let Some(stream) = self.stream.upgrade() {
+            stream.shutdown();
+        }
+    }
 }

@@ -8,16 +8,16 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
-use crate::Options;
 use crate::link::{Frame, Link};
 use crate::stream::Stream;
+use crate::{Options, frame};
 
 /// The number of keepalives per timeout. Counting them instead of measuring the silence ensures
 /// that a pause of this process closes no connection.
 const KEEPALIVES: u32 = 5;
 
 /// How often a reader that receives no data checks its deadlines.
-pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The dialer's side of the check.
 pub(crate) struct Keepalive {
@@ -38,14 +38,12 @@ impl Keepalive {
 
     /// Reads the acceptor's acknowledgments, and sends a keepalive if one is due. Returns the time
     /// until the next one, or an error if the connection is dead.
-    pub(crate) fn poll(&mut self, link: &Link, mut stream: &Stream) -> io::Result<Duration> {
+    pub(crate) fn poll(&mut self, link: &Link, stream: &Stream) -> io::Result<Duration> {
         // The bytes have no meaning, so they need not be decrypted.
-        match stream.read(&mut [0; 1024]) {
-            Ok(0) => return Err(io::Error::other("connection closed by peer")),
-            Ok(_) => self.unanswered = 0,
-            Err(error)
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-            Err(error) => return Err(error),
+        match stream.try_read(&mut [0; 1024])? {
+            Some(0) => return Err(io::Error::other("connection closed by peer")),
+            Some(_) => self.unanswered = 0,
+            None => {}
         }
         let now = Instant::now();
         if now >= self.next {
@@ -59,11 +57,7 @@ impl Keepalive {
             }
             self.next = now + self.interval;
             if link.is_idle() {
-                link.send(Frame {
-                    bytes: crate::frame::keepalive(),
-                    pipelined: false,
-                    is_connection_bound: false,
-                });
+                link.send(Frame::new(frame::keepalive(), false))?;
             }
         }
         Ok(self.next - now)
@@ -72,7 +66,9 @@ impl Keepalive {
 
 /// The acceptor's side of the check: a reader that acknowledges incoming data, and fails if the
 /// dialer stays silent.
-pub(crate) struct Acknowledging<C> {
+pub(crate) struct Acknowledging<'a, C> {
+    stream: &'a Stream,
+    /// The plaintext view of `stream`.
     channel: C,
     interval: Duration,
     next: Instant,
@@ -81,10 +77,11 @@ pub(crate) struct Acknowledging<C> {
     max_idle: Duration,
 }
 
-impl<C> Acknowledging<C> {
-    pub(crate) fn new(channel: C, options: &Options) -> Self {
+impl<'a, C> Acknowledging<'a, C> {
+    pub(crate) fn new(stream: &'a Stream, channel: C, options: &Options) -> Self {
         let interval = options.stall_timeout / KEEPALIVES / 2;
         Self {
+            stream,
             channel,
             interval,
             next: Instant::now() + interval,
@@ -94,11 +91,12 @@ impl<C> Acknowledging<C> {
     }
 }
 
-impl<C: Read + Write> Read for Acknowledging<C> {
+impl<C: Read + Write> Read for Acknowledging<'_, C> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.idle >= self.max_idle {
             return Err(ErrorKind::ConnectionAborted.into());
         }
+        self.stream.set_deadline(Instant::now() + READ_TIMEOUT);
         let read = self.channel.read(buffer);
         let count = read.inspect_err(|_| self.idle += READ_TIMEOUT)?;
         self.idle = Duration::ZERO;

@@ -16,7 +16,8 @@
 //!   messages are queued after them. When the queue reaches its size limit, *all* queued appends
 //!   for that peer are dropped and the peer is reported as unreachable, because losing one append
 //!   from the middle of a pipeline is more expensive than losing all of them.
-//! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs.
+//! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs. While 64
+//!   handshakes are in progress, new connections are closed, so the port should be private.
 //! - **Keepalives** check each connection end to end (`keepalive.rs`).
 //! - **The handshake** checks the wire version. Both sides report a rejection and its reason.
 //! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
@@ -24,16 +25,14 @@
 //! - **External input** never causes a panic or an unbounded allocation.
 //!
 //! To read the source, start with the API in `endpoint.rs`. Messages are sent by `peers.rs`,
-//! `link.rs` and `writer.rs`, and received by `acceptor.rs` and `reader.rs`.
-//! `pending_connections.rs`, `handshakes.rs` and `inbound.rs` track accepted connections.
-//! `dial.rs`, `parallel_dial.rs`, `attempt.rs` and `hello.rs` establish connections, and `tls.rs`
-//! implements encryption. `stream.rs` wraps a socket, and `platform.rs` contains the
-//! platform-specific code. `FORMAT.md` specifies the wire format.
+//! `link.rs` and `writer.rs`, which connects with `dial.rs`. They are received by `acceptor.rs` and
+//! `reader.rs`, and `inbound.rs` limits the accepted connections. `hello.rs` and `frame.rs` encode
+//! the wire format, which `FORMAT.md` specifies. `stream.rs` wraps a socket, `tls.rs` encrypts it,
+//! and `platform.rs` contains the platform-specific code.
 
 #![forbid(unsafe_code)]
 
 mod acceptor;
-mod attempt;
 mod dial;
 mod endpoint;
 mod error;
@@ -41,15 +40,13 @@ mod frame;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod handshakes;
+mod handshake;
 mod hello;
 mod inbound;
 mod keepalive;
 mod link;
 mod options;
-mod parallel_dial;
 mod peers;
-mod pending_connections;
 mod platform;
 mod reader;
 mod shared;
@@ -64,11 +61,19 @@ pub mod trust;
 mod wake;
 mod writer;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;
 pub use options::Options;
-pub use shared::{Counts, Handler};
+pub use shared::Handler;
 #[cfg(feature = "tls")]
 pub use tls::Certificates;
 pub use tls::Tls;
+
+/// Locks `mutex`, ignoring poisoning. This is safe because the protected data is valid after every
+/// statement.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

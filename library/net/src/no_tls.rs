@@ -2,14 +2,11 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::time::Instant;
 
 use bytes::Bytes;
 
+use crate::error::Failure;
 use crate::stream::Stream;
-
-/// The error kind reserved for TLS errors.
-pub(crate) const TLS_ERROR: io::ErrorKind = io::ErrorKind::InvalidData;
 
 /// The TLS configuration of a replica. It cannot be constructed without the `tls` feature.
 #[derive(Clone, Debug)]
@@ -25,16 +22,11 @@ impl Tls {
         match self.0 {}
     }
 
-    pub(crate) fn dial(&self, _address: &str) -> io::Result<Session> {
+    pub(crate) fn connect(&self, _: &str, _: &Stream, _: &[u8]) -> Result<Session, Failure> {
         match self.0 {}
     }
 
-    pub(crate) fn accept<S>(
-        &self,
-        _stream: &Stream,
-        _socket: S,
-        _deadline: Instant,
-    ) -> io::Result<S> {
+    pub(crate) fn accept<'a>(&self, _: &'a Stream) -> Result<&'a Stream, Failure> {
         match self.0 {}
     }
 }
@@ -44,7 +36,7 @@ impl Session {
         match self.0 {}
     }
 
-    pub(crate) fn over<'a>(&'a mut self, _stream: &'a Stream) -> &'a Stream {
+    pub(crate) fn reader<'a>(&mut self, _stream: &'a Stream) -> &'a Stream {
         match self.0 {}
     }
 }

@@ -1,14 +1,14 @@
 //! The addresses that this endpoint sends to. Their links are opened on first use, and closed once
 //! they are idle.
 
+use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError};
-use std::{io, thread};
 
 use littleraft_core::message::MessageClass;
 
 use crate::link::Link;
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 use crate::writer;
 
 /// The number of [sweeps](Shared::close_idle) per idle timeout.
@@ -101,14 +101,8 @@ impl Shared {
         if link.has_writer.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        let (shared, own) = (Arc::clone(self), Arc::clone(link));
-        let thread = thread::Builder::new()
-            .name("little-raft-write".into())
-            .spawn(move || writer::run(&own, &shared))
-            .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))?;
-        let mut threads = lock(&self.threads);
-        threads.retain(|thread| !thread.is_finished());
-        threads.push(thread);
-        Ok(())
+        let own = Arc::clone(link);
+        self.spawn("little-raft-write", move |shared| writer::run(&own, shared))
+            .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))
     }
 }

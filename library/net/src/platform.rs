@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use socket2::Socket;
 
-/// The longest wait for a socket that another thread may shut down. Windows does not guarantee that
-/// a shutdown ends the wait.
-pub(crate) const SHUTDOWN_CHECK_INTERVAL: Duration = if cfg!(windows) {
-    Duration::from_millis(50)
-} else {
+/// The longest wait for a socket that another thread may shut down. Only Linux guarantees that a
+/// shutdown ends the wait, even if the socket is still connecting.
+pub(crate) const SHUTDOWN_CHECK_INTERVAL: Duration = if cfg!(target_os = "linux") {
     Duration::MAX
+} else {
+    Duration::from_millis(50)
 };
 
 /// The flags that prevent `SIGPIPE`. On macOS, `socket2` sets a socket option instead.

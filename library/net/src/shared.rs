@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use littleraft_core::Message;
@@ -13,10 +13,11 @@ use crate::hello::EndpointId;
 use crate::inbound::Inbound;
 use crate::peers::Peer;
 use crate::wake::Waker;
-use crate::{Options, Rejection, Side, Tls};
+use crate::{Options, Reason, Rejection, Side, Tls, lock};
 
-/// Receives an endpoint's messages and events. The endpoint invokes the handler on its own threads,
-/// without holding any of its locks.
+/// Receives an endpoint's messages and events. The endpoint invokes the handler without holding any
+/// of its locks, on its own threads or, if [`Tcp::send`](crate::Tcp::send) drops a message, on the
+/// sender's thread.
 ///
 /// Methods may be called concurrently, and may use [`Tcp`](crate::Tcp), including
 /// [`Tcp::stop`](crate::Tcp::stop). No further data is read from a connection while
@@ -42,20 +43,6 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
-/// Failure counters since the endpoint was started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// The number of messages dropped because the address was unreachable, the queue was
-    /// full, or the message was too large.
-    pub dropped: u64,
-    /// The number of connections rejected by either side, plus messages that were too large to
-    /// send.
-    pub rejected: u64,
-    /// The number of accepted connections that were closed because the peer violated the protocol
-    /// after the handshake.
-    pub faults: u64,
-}
-
 pub(crate) struct Shared {
     pub id: EndpointId,
     pub options: Options,
@@ -67,9 +54,6 @@ pub(crate) struct Shared {
     pub stopping: AtomicBool,
     pub accepting: Mutex<Option<JoinHandle<()>>>,
     pub threads: Mutex<Vec<JoinHandle<()>>>,
-    pub dropped: AtomicU64,
-    pub rejected: AtomicU64,
-    pub faults: AtomicU64,
     pub reported: Mutex<Vec<(Instant, Rejection)>>,
 }
 
@@ -82,16 +66,30 @@ impl Shared {
         self.peers.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn count_dropped(&self, count: u64) {
-        if count > 0 {
-            self.dropped.fetch_add(count, Ordering::Relaxed);
-        }
+    /// Starts a thread that is joined when the endpoint stops.
+    pub(crate) fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        run: impl FnOnce(&Self) + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = Arc::clone(self);
+        let thread = thread::Builder::new()
+            .name(name.into())
+            .spawn(move || run(&shared))?;
+        let mut threads = lock(&self.threads);
+        threads.retain(|thread| !thread.is_finished());
+        threads.push(thread);
+        Ok(())
     }
 
-    /// Counts a rejection and reports it, unless an identical one was reported recently. An unknown
-    /// peer may dial many times per second.
-    pub(crate) fn reject(&self, rejection: Rejection) {
-        self.rejected.fetch_add(1, Ordering::Relaxed);
+    /// Reports a rejection, unless an identical one was reported recently. An unknown peer may dial
+    /// many times per second.
+    pub(crate) fn reject(&self, side: Side, address: &str, reason: Reason) {
+        let rejection = Rejection {
+            side,
+            address: address.into(),
+            reason,
+        };
         if self.should_report(&rejection) {
             self.handler.rejected(rejection);
         }
@@ -113,10 +111,4 @@ impl Shared {
         reported.push((Instant::now(), rejection.clone()));
         true
     }
-}
-
-/// Locks `mutex`, ignoring poisoning. This is safe because the protected data is valid after every
-/// statement.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

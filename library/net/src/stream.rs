@@ -6,27 +6,24 @@
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags};
 use rustix::fd::{AsFd, BorrowedFd};
-use rustix::io::{Errno, ioctl_fionread};
-use socket2::{Domain, Socket, TcpKeepalive, Type};
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
 
+use crate::lock;
 use crate::platform::{SEND_FLAGS, SHUTDOWN_CHECK_INTERVAL};
 use crate::wake::poll;
 
-/// The idle time before the first keepalive probe, and the interval between probes.
-const KEEPALIVE: Duration = Duration::from_secs(15);
-
-/// A connection whose reads and writes fail with [`ErrorKind::WouldBlock`] after a timeout. Both
-/// timeouts are initially zero.
+/// A connection whose blocking operations fail with [`ErrorKind::TimedOut`] at a deadline.
 #[derive(Debug)]
 pub(crate) struct Stream {
     socket: Socket,
-    read_timeout: Timeout,
-    write_timeout: Timeout,
+    deadline: Mutex<Instant>,
     is_shut_down: AtomicBool,
 }
 
@@ -37,7 +34,7 @@ impl Stream {
     }
 
     /// Starts connecting to `target`.
-    pub(crate) fn connect(target: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn start_connecting(target: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(target), Type::STREAM, None)?;
         let stream = Self::configure(socket)?;
         match stream.socket.connect(&target.into()) {
@@ -49,43 +46,24 @@ impl Stream {
     fn configure(socket: Socket) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         socket.set_tcp_nodelay(true)?;
-        // This releases the thread of an accepted connection whose dialer has vanished.
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        socket.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))?;
         Ok(Self {
             socket,
-            read_timeout: Timeout::default(),
-            write_timeout: Timeout::default(),
+            deadline: Mutex::new(Instant::now()),
             is_shut_down: AtomicBool::new(false),
         })
     }
 
-    /// Returns whether [`connect`](Self::connect) has completed, or the reason why it has failed.
-    pub(crate) fn is_connected(&self) -> io::Result<bool> {
-        let is_ready = self.poll(PollFlags::OUT, Duration::ZERO)?;
-        self.socket.take_error()?.map_or(Ok(is_ready), Err)
-    }
-
-    /// Returns whether data has arrived that was not read yet.
-    pub(crate) fn has_unread_data(&self) -> bool {
-        ioctl_fionread(&self.socket).is_ok_and(|bytes| bytes > 0)
-    }
-
-    /// Returns the peer's address, unless the connection has been closed.
-    pub(crate) fn peer_addr(&self) -> Option<SocketAddr> {
-        self.socket.peer_addr().ok()?.as_socket()
+    pub(crate) fn wait_until_connected(&self) -> io::Result<()> {
+        self.wait(PollFlags::OUT)?;
+        self.socket.take_error()?.map_or(Ok(()), Err)
     }
 
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
 
-    pub(crate) fn set_read_timeout(&self, timeout: Duration) {
-        self.read_timeout.set(timeout);
-    }
-
-    pub(crate) fn set_write_timeout(&self, timeout: Duration) {
-        self.write_timeout.set(timeout);
+    pub(crate) fn set_deadline(&self, deadline: Instant) {
+        *lock(&self.deadline) = deadline;
     }
 
     /// Prevents the operating system from retransmitting stale data after the socket is closed.
@@ -93,11 +71,19 @@ impl Stream {
         self.socket.set_linger(Some(Duration::ZERO))
     }
 
-    /// Closes the connection, and ends any read or write on another thread.
+    /// Closes the connection, and ends any blocking operation on another thread.
     pub(crate) fn shutdown(&self) {
         self.is_shut_down.store(true, Ordering::Release);
         // This fails only if the connection is already closed.
         let _ = self.socket.shutdown(Shutdown::Both);
+    }
+
+    /// Reads the data that has arrived, or returns `None` if there is none. Never waits.
+    pub(crate) fn try_read(&self, buffer: &mut [u8]) -> io::Result<Option<usize>> {
+        match (&self.socket).read(buffer) {
+            Err(error) if is_retryable(&error) => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     /// Writes as much as fits into the send buffer, and returns the number of bytes. Never waits.
@@ -112,42 +98,43 @@ impl Stream {
         }
     }
 
-    /// Waits until the socket is ready, or until `timeout` has passed since `started_at`.
-    fn wait(&self, flags: PollFlags, started_at: Instant, timeout: Duration) -> io::Result<()> {
+    /// Waits until the socket is ready.
+    fn wait(&self, flags: PollFlags) -> io::Result<()> {
         while !self.is_shut_down.load(Ordering::Acquire) {
-            let left = timeout.saturating_sub(started_at.elapsed());
-            if self.poll(flags, left.min(SHUTDOWN_CHECK_INTERVAL))? {
-                return Ok(());
-            }
+            let left = lock(&self.deadline).saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(ErrorKind::WouldBlock.into());
+                return Err(ErrorKind::TimedOut.into());
+            }
+            let mut sockets = [PollFd::new(&self.socket, flags)];
+            poll(&mut sockets, left.min(SHUTDOWN_CHECK_INTERVAL))?;
+            if !sockets[0].revents().is_empty() {
+                return Ok(());
             }
         }
         Err(ErrorKind::ConnectionAborted.into())
-    }
-
-    fn poll(&self, flags: PollFlags, timeout: Duration) -> io::Result<bool> {
-        let mut sockets = [PollFd::new(&self.socket, flags)];
-        poll(&mut sockets, Some(timeout))?;
-        Ok(!sockets[0].revents().is_empty())
     }
 }
 
 impl Read for &Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.wait(PollFlags::IN, Instant::now(), self.read_timeout.get())?;
-        (&self.socket).read(buffer)
+        loop {
+            self.wait(PollFlags::IN)?;
+            if let Some(count) = self.try_read(buffer)? {
+                return Ok(count);
+            }
+        }
     }
 }
 
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let started_at = Instant::now();
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         loop {
-            match self.try_write(&[IoSlice::new(bytes)])? {
-                0 if !bytes.is_empty() => {
-                    self.wait(PollFlags::OUT, started_at, self.write_timeout.get())?;
-                }
+            match self.try_write(slices)? {
+                0 if slices.iter().any(|slice| !slice.is_empty()) => self.wait(PollFlags::OUT)?,
                 count => return Ok(count),
             }
         }
@@ -155,21 +142,6 @@ impl Write for &Stream {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// A duration in nanoseconds.
-#[derive(Debug, Default)]
-struct Timeout(AtomicU64);
-
-impl Timeout {
-    fn get(&self) -> Duration {
-        Duration::from_nanos(self.0.load(Ordering::Relaxed))
-    }
-
-    fn set(&self, timeout: Duration) {
-        let nanos = timeout.as_nanos().try_into().unwrap_or(u64::MAX);
-        self.0.store(nanos, Ordering::Relaxed);
     }
 }
 
@@ -196,20 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn idle_connection_is_kept_alive() {
-        let (stream, _peer) = connection();
-        assert!(stream.socket.keepalive().unwrap());
-        #[cfg(unix)]
-        assert_eq!(stream.socket.tcp_keepalive_time().unwrap(), KEEPALIVE);
-    }
-
-    #[test]
     fn stream_is_usable_after_a_read_timeout() {
         let (stream, mut peer) = connection();
-        stream.set_read_timeout(Duration::from_millis(10));
+        stream.set_deadline(Instant::now() + Duration::from_millis(10));
         let error = (&stream).read(&mut [0]).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::WouldBlock);
-        stream.set_read_timeout(Duration::MAX);
+        assert_eq!(error.kind(), ErrorKind::TimedOut);
+        stream.set_deadline(Instant::now() + Duration::from_secs(60));
         peer.write_all(b"x").unwrap();
         assert_eq!((&stream).read(&mut [0; 2]).unwrap(), 1);
     }
@@ -217,20 +181,20 @@ mod tests {
     #[test]
     fn write_times_out_if_the_peer_does_not_read() {
         let (stream, _peer) = connection();
-        stream.set_write_timeout(Duration::from_millis(10));
+        stream.set_deadline(Instant::now() + Duration::from_millis(10));
         let error = io::copy(&mut io::repeat(0), &mut &stream).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::WouldBlock);
+        assert_eq!(error.kind(), ErrorKind::TimedOut);
     }
 
     #[test]
     fn shutdown_ends_a_read_on_another_thread() {
         let (stream, _peer) = connection();
-        stream.set_read_timeout(Duration::from_secs(30));
+        stream.set_deadline(Instant::now() + Duration::from_secs(30));
         let outcome = thread::scope(|scope| {
             let reader = scope.spawn(|| (&stream).read(&mut [0]));
             stream.shutdown();
             reader.join().unwrap()
         });
-        assert!(!outcome.is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
+        assert!(!outcome.is_err_and(|error| error.kind() == ErrorKind::TimedOut));
     }
 }

@@ -1,13 +1,12 @@
 //! Mutual TLS between replicas.
 //!
 //! A connection carries messages in one direction, so its two sides use different types. The dialer
-//! has a [`Session`], which encrypts data written by any of its threads. The acceptor has an
-//! [`Accepted`] stream, which a single thread reads like a socket.
+//! has a [`Session`], which encrypts data written by any of its threads. The acceptor has a
+//! stream, which a single thread reads like a socket.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 use std::{fmt, fs};
 
 use bytes::Bytes;
@@ -19,6 +18,8 @@ use rustls::{
     StreamOwned,
 };
 
+use crate::Reason;
+use crate::error::Failure;
 use crate::stream::Stream;
 use crate::trust::{self, Condition, Trust, unsupported_hint};
 
@@ -131,8 +132,16 @@ impl Tls {
         self.client_config().map(drop)
     }
 
-    /// Creates a client session for the peer at `address` (`host:port`).
-    pub(crate) fn dial(&self, address: &str) -> io::Result<Session> {
+    /// Performs the client side of the TLS handshake with the peer at `address` (`host:port`).
+    ///
+    /// The `greeting` is sent together with the last handshake message. A separate write could fail
+    /// if the peer rejects this replica, and would hide the alert that explains why.
+    pub(crate) fn connect(
+        &self,
+        address: &str,
+        mut stream: &Stream,
+        greeting: &[u8],
+    ) -> Result<Session, Failure> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = self
             .name
@@ -144,36 +153,23 @@ impl Tls {
         let mut connection = ClientConnection::new(config, name).map_err(unusable)?;
         // No limit is needed, because `seal` always drains the buffer.
         connection.set_buffer_limit(None);
-        Ok(Session(connection))
+        connection.writer().write_all(greeting)?;
+        match connection.complete_io(&mut stream) {
+            Ok(_) => Ok(Session(connection)),
+            Err(error) if is_closed(&error) => Err(Reason::Tls(CLOSED.into()).into()),
+            Err(error) => Err(explained(error).into()),
+        }
     }
 
-    /// Performs the server side of the TLS handshake. All I/O goes through `socket`, which wraps
-    /// `stream`.
-    pub(crate) fn accept<S: Read + Write>(
+    /// Performs the server side of the TLS handshake, and returns the plaintext view of `stream`.
+    pub(crate) fn accept<'a>(
         &self,
-        stream: &Stream,
-        mut socket: S,
-        deadline: Instant,
-    ) -> io::Result<Accepted<S>> {
+        mut stream: &'a Stream,
+    ) -> Result<StreamOwned<ServerConnection, &'a Stream>, Failure> {
         let config = self.server_config()?.into();
         let mut connection = ServerConnection::new(config).map_err(unusable)?;
-        while connection.is_handshaking() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Err(ErrorKind::TimedOut.into());
-            }
-            stream.set_read_timeout(left);
-            if connection.read_tls(&mut socket)? == 0 {
-                return Err(ErrorKind::UnexpectedEof.into());
-            }
-            let outcome = connection.process_new_packets();
-            // After an error, this sends the alert to the dialer.
-            while connection.wants_write() {
-                connection.write_tls(&mut socket)?;
-            }
-            outcome.map_err(explained)?;
-        }
-        Ok(StreamOwned::new(connection, socket))
+        connection.complete_io(&mut stream).map_err(explained)?;
+        Ok(StreamOwned::new(connection, stream))
     }
 
     fn client_config(&self) -> io::Result<ClientConfig> {
@@ -259,8 +255,15 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path).map_err(named)
 }
 
-/// The error kind of TLS errors. Sockets never return it.
-pub(crate) const TLS_ERROR: ErrorKind = ErrorKind::InvalidData;
+/// The error kind of TLS errors, which [`Failure`] treats as rejections.
+const TLS_ERROR: ErrorKind = ErrorKind::InvalidData;
+
+/// A replica without TLS closes the connection without a reply.
+const CLOSED: &str = "connection closed by peer; enable TLS on all replicas or on none";
+
+fn is_closed(error: &io::Error) -> bool {
+    [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset].contains(&error.kind())
+}
 
 fn unusable(error: impl fmt::Display) -> io::Error {
     let text = format!("cannot use this replica's certificates: {error}");
@@ -272,8 +275,12 @@ fn unusable_key(error: Error) -> io::Error {
     unusable(format_args!("{error}{hint}"))
 }
 
-/// Converts a TLS error to an I/O error, adding a hint if one applies.
-fn explained(error: Error) -> io::Error {
+/// Adds a hint to a TLS error, if one applies.
+fn explained(error: io::Error) -> io::Error {
+    let error = match error.downcast::<Error>() {
+        Ok(error) => error,
+        Err(other) => return other,
+    };
     let advice = match &error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "; its certificate must be signed by a CA that this replica trusts"
@@ -291,9 +298,6 @@ fn explained(error: Error) -> io::Error {
     let advice = unsupported_hint(&error).unwrap_or(advice);
     io::Error::new(TLS_ERROR, format!("{error}{advice}"))
 }
-
-/// An accepted TLS connection, which is read and written like a socket.
-pub(crate) type Accepted<S> = StreamOwned<ServerConnection, S>;
 
 /// The TLS state of a dialed connection.
 #[derive(Debug)]
@@ -313,46 +317,19 @@ impl Session {
         sealed.into()
     }
 
-    /// Returns a stream for the handshake between the replicas.
-    pub(crate) fn over<'a>(&'a mut self, stream: &'a Stream) -> Greeting<'a> {
-        let session = &mut self.0;
-        Greeting { session, stream }
+    /// Returns a reader for the acceptor's reply, which is the only data that a dialer decrypts.
+    pub(crate) fn reader<'a>(&'a mut self, stream: &'a Stream) -> impl Read + 'a {
+        Decrypting(&mut self.0, stream)
     }
 }
 
-/// A dialed connection during the TLS and replica handshakes. Writes are buffered until the next
-/// read, because the TLS handshake must complete first.
-pub(crate) struct Greeting<'a> {
-    session: &'a mut ClientConnection,
-    stream: &'a Stream,
-}
+struct Decrypting<'a>(&'a mut ClientConnection, &'a Stream);
 
-impl Write for Greeting<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.session.writer().write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Read for Greeting<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        let outcome = rustls::Stream::new(self.session, &mut self.stream).read(room);
-        let has_ended = |error: &io::Error| {
-            [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset].contains(&error.kind())
-        };
-        outcome.map_err(|error| {
-            if self.session.is_handshaking() && has_ended(&error) {
-                let text = "connection closed by peer; enable TLS on all replicas or on none";
-                return io::Error::new(TLS_ERROR, text);
-            }
-            match error.downcast::<Error>() {
-                Ok(error) => explained(error),
-                Err(error) => error,
-            }
-        })
+impl Read for Decrypting<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // In TLS 1.3, the rejection of a client certificate arrives after the handshake.
+        let mut plaintext = rustls::Stream::new(self.0, &mut self.1);
+        plaintext.read(buffer).map_err(explained)
     }
 }
 
@@ -360,7 +337,7 @@ impl Read for Greeting<'_> {
 mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::thread;
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use super::*;
 
@@ -383,10 +360,8 @@ mod tests {
             move || {
                 let (stream, _) = listener.accept().unwrap();
                 let stream = Stream::new(stream).unwrap();
-                let deadline = Instant::now() + Duration::from_secs(20);
-                let mut channel = tls
-                    .accept(&stream, &stream, deadline)
-                    .expect("handshake should succeed");
+                stream.set_deadline(Instant::now() + Duration::from_secs(20));
+                let mut channel = tls.accept(&stream).expect("handshake should succeed");
                 let mut received = [0; 6];
                 channel.read_exact(&mut received[..3]).unwrap();
                 channel.write_all(b"!").unwrap();
@@ -395,11 +370,9 @@ mod tests {
             }
         });
         let stream = Stream::new(TcpStream::connect(address).unwrap()).unwrap();
-        stream.set_read_timeout(Duration::from_secs(20));
-        let mut session = tls.dial("localhost:1").unwrap();
-        let mut greeting = session.over(&stream);
-        greeting.write_all(b"one").unwrap();
-        greeting.read_exact(&mut [0]).unwrap();
+        stream.set_deadline(Instant::now() + Duration::from_secs(20));
+        let mut session = tls.connect("localhost:1", &stream, b"one").unwrap();
+        session.reader(&stream).read_exact(&mut [0]).unwrap();
         session.0.refresh_traffic_keys().unwrap();
         let sealed = session.seal(b"two");
         (&stream).write_all(&sealed).unwrap();

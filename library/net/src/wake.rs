@@ -39,23 +39,12 @@ impl Waker {
         while matches!((&self.receiver).read(&mut sink), Ok(1..)) {}
     }
 
-    /// Waits until this waker is woken, the timeout expires or one of `sockets` is ready. Returns
-    /// the union of the sockets' readiness flags.
+    /// Waits until this waker is woken, the timeout expires or one of `sockets` is ready.
     pub(crate) fn wait<'a>(
         &self,
         sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
-        timeout: Option<Duration>,
-    ) -> io::Result<PollFlags> {
-        let ready = self.wait_each(sockets, timeout)?.into_iter();
-        Ok(ready.fold(PollFlags::empty(), |all, ready| all | ready))
-    }
-
-    /// Like [`wait`](Self::wait), but returns the flags of each socket separately.
-    pub(crate) fn wait_each<'a>(
-        &self,
-        sockets: impl IntoIterator<Item = (BorrowedFd<'a>, PollFlags)>,
-        timeout: Option<Duration>,
-    ) -> io::Result<Vec<PollFlags>> {
+        timeout: Duration,
+    ) -> io::Result<()> {
         let mut fds = vec![PollFd::new(&self.receiver, PollFlags::IN)];
         let sockets = sockets.into_iter();
         fds.extend(sockets.map(|(fd, flags)| PollFd::from_borrowed_fd(fd, flags)));
@@ -63,13 +52,13 @@ impl Waker {
         if !fds[0].revents().is_empty() {
             self.drain();
         }
-        Ok(fds[1..].iter().map(PollFd::revents).collect())
+        Ok(())
     }
 }
 
 /// Waits until one of `sockets` is ready. May return before `timeout` has passed.
-pub(crate) fn poll(sockets: &mut [PollFd<'_>], timeout: Option<Duration>) -> io::Result<()> {
-    let timeout = timeout.and_then(|left| Timespec::try_from(left.min(POLL_TIMEOUT_MAX)).ok());
+pub(crate) fn poll(sockets: &mut [PollFd<'_>], timeout: Duration) -> io::Result<()> {
+    let timeout = Timespec::try_from(timeout.min(POLL_TIMEOUT_MAX)).ok();
     match rustix::event::poll(sockets, timeout.as_ref()) {
         Ok(_) | Err(Errno::INTR) => Ok(()),
         Err(errno) => Err(errno.into()),

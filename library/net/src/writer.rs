@@ -1,133 +1,99 @@
 //! A link's writer thread, which dials the peer, writes queued frames and detects disconnection.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::io::{self, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use littleraft_core::Backoff;
 use littleraft_core::message::MessageClass;
 use rustix::event::PollFlags;
 
+use crate::Side;
 use crate::dial::dial;
+use crate::error::Failure;
 use crate::hello::EndpointId;
 use crate::keepalive::Keepalive;
-use crate::link::{Connection, Link, Signals};
-use crate::parallel_dial::DialError;
+use crate::link::{Connection, Link};
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::{Reason, Rejection, Side};
+
+/// The range of the backoff between the starts of two dials. It doubles with each failure.
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Runs until the link is stopped.
 pub(crate) fn run(link: &Link, shared: &Shared) {
-    let max_backoff = shared.options.max_backoff;
-    let mut backoff = Backoff::new(shared.options.min_backoff, max_backoff);
+    let (mut backoff, mut next_dial) = (Duration::ZERO, Instant::now());
     let mut last_endpoint = None;
-    while wait_for_work(link, shared) {
+    while wait_for_dial(link, next_dial) {
         let started_at = Instant::now();
-        let (error, delay) = match dial(link, shared) {
+        backoff = (2 * backoff).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        let failure = match dial(link, shared) {
             Ok((connection, endpoint)) => {
-                let made = Instant::now();
                 last_endpoint = Some(endpoint);
-                // Retransmissions take longer on a link whose handshake was slow.
-                let timeout = shared.options.stall_timeout
-                    + 2 * (made - started_at).min(shared.options.handshake_timeout);
-                let served = serve(link, shared, connection, Keepalive::new(timeout));
-                shared.count_dropped(link.disconnected());
+                let Err(error) = serve(link, shared, connection, started_at.elapsed());
+                link.disconnected();
                 // A short-lived connection counts as a failure, to avoid a busy loop.
-                if made.elapsed() > max_backoff {
-                    backoff.reset();
-                    (served.err(), Duration::ZERO)
-                } else {
-                    (served.err(), backoff.advance())
+                if started_at.elapsed() > MAX_BACKOFF {
+                    backoff = Duration::ZERO;
                 }
+                Failure::Io(error)
             }
-            Err(DialError::Unreachable(error)) => {
-                shared.count_dropped(link.clear_queue());
-                if last_endpoint.is_some_and(|endpoint| has_crashed(shared, endpoint, &error)) {
-                    shared.handler.crashed(&link.address);
-                }
-                (Some(error), backoff.advance())
-            }
-            Err(DialError::Rejected(reason)) => {
-                shared.count_dropped(link.clear_queue());
-                reject(link, shared, reason.clone());
-                (Some(io::Error::other(reason)), max_backoff)
+            Err(failure) => {
+                link.clear_queue();
+                failure
             }
         };
-        let Some(error) = error.filter(|_| !link.is_stopped()) else {
-            return;
+        if !link.is_stopped() {
+            report(failure, &link.address, last_endpoint, shared);
+        }
+        next_dial = started_at + jittered(backoff);
+    }
+}
+
+/// Waits until a connection is needed and the backoff has ended. Returns `false` if the link is
+/// stopped.
+fn wait_for_dial(link: &Link, mut backoff_end: Instant) -> bool {
+    while !link.is_stopped() {
+        if link.take_dial_now() {
+            backoff_end = Instant::now();
+        }
+        // Snapshots are rare, so their connection is established on demand.
+        let timeout = if link.class == MessageClass::Snapshot && link.is_idle() {
+            Duration::MAX
+        } else {
+            backoff_end.saturating_duration_since(Instant::now())
         };
-        shared.handler.unreachable(&link.address, &error);
-        if !pause(link, shared, jittered(delay)) {
-            return;
-        }
-    }
-}
-
-/// Only a refused connection indicates a crash. A reset, a timeout or a failed lookup may be caused
-/// by the network, and so may a refusal while the peer's own connections are open.
-fn has_crashed(shared: &Shared, peer: EndpointId, error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::ConnectionRefused && !shared.inbound.has_connection_from(peer)
-}
-
-/// Waits until a connection is needed. Snapshots are rare, so their connection is established on
-/// demand. Returns `false` if the link is stopped.
-fn wait_for_work(link: &Link, shared: &Shared) -> bool {
-    loop {
-        let signals = link.take_signals();
-        report(link, shared, signals);
-        if signals.stop {
-            return false;
-        }
-        if link.class != MessageClass::Snapshot || !link.is_idle() {
+        if timeout.is_zero() {
             return true;
         }
-        if link.waker.wait(None, None).is_err() {
-            return false;
+        if link.waker.wait([], timeout).is_err() {
+            break;
         }
     }
+    false
 }
 
-/// Waits for the backoff to elapse or for a signal to dial immediately. Returns `false` if the link
-/// is stopped.
-fn pause(link: &Link, shared: &Shared, wait: Duration) -> bool {
-    let end = Instant::now() + wait;
-    loop {
-        let signals = link.take_signals();
-        report(link, shared, signals);
-        if signals.stop {
-            return false;
+/// Reports why there is no connection to `address`, where `peer` was last seen.
+fn report(failure: Failure, address: &str, peer: Option<EndpointId>, shared: &Shared) {
+    let error = match failure {
+        Failure::Io(error) => error,
+        Failure::Rejected(reason) => {
+            shared.reject(Side::Dialing, address, reason.clone());
+            io::Error::other(reason)
         }
-        let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() || signals.dial_now {
-            return true;
-        }
-        if link.waker.wait(None, Some(left)).is_err() {
-            return false;
-        }
+    };
+    // Only a refused connection indicates a crash. A reset, a timeout or a failed lookup may be
+    // caused by the network, and so may a refusal while the peer's own connections are open.
+    if error.kind() == ErrorKind::ConnectionRefused
+        && peer.is_some_and(|peer| !shared.inbound.has_connection_from(peer))
+    {
+        shared.handler.crashed(address);
     }
-}
-
-fn report(link: &Link, shared: &Shared, signals: Signals) {
-    if let Some(bytes) = signals.too_big {
-        let limit = shared.options.max_frame_bytes;
-        reject(link, shared, Reason::TooBig { bytes, limit });
-    }
-    if signals.lost {
-        let error = io::Error::other("the send queue is full, or a message is too large");
-        shared.handler.unreachable(&link.address, &error);
-    }
-}
-
-fn reject(link: &Link, shared: &Shared, reason: Reason) {
-    shared.reject(Rejection {
-        side: Side::Dialing,
-        address: link.address.clone(),
-        reason,
-    });
+    shared.handler.unreachable(address, &error);
 }
 
 /// Writes queued frames until the connection fails or the link is stopped.
@@ -135,20 +101,16 @@ fn serve(
     link: &Link,
     shared: &Shared,
     connection: Connection,
-    mut keepalive: Keepalive,
-) -> io::Result<()> {
+    dial_time: Duration,
+) -> io::Result<Infallible> {
+    // Retransmissions take longer on a link whose handshake was slow.
+    let slack = 2 * dial_time.min(shared.options.handshake_timeout);
+    let mut keepalive = Keepalive::new(shared.options.stall_timeout + slack);
     let stream = Arc::clone(&connection.stream);
     link.connected(connection);
     let mut batch = VecDeque::new();
     loop {
-        let signals = link.take(&mut batch);
-        report(link, shared, signals);
-        if signals.stop {
-            return Ok(());
-        }
-        if signals.broken {
-            return Err(io::ErrorKind::ConnectionReset.into());
-        }
+        link.take(&mut batch)?;
         let timeout = keepalive.poll(link, &stream)?;
         let mut flags = PollFlags::IN;
         if !batch.is_empty() {
@@ -157,8 +119,7 @@ fn serve(
             }
             flags |= PollFlags::OUT;
         }
-        link.waker
-            .wait(Some((stream.as_fd(), flags)), Some(timeout))?;
+        link.waker.wait([(stream.as_fd(), flags)], timeout)?;
     }
 }
 

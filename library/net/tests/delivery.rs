@@ -2,7 +2,7 @@
 
 mod common;
 
-use std::io::{Read, Write, copy};
+use std::io::{self, Read};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
@@ -71,7 +71,6 @@ fn per_thread_order_is_preserved_under_load() {
         let of_thread = all.iter().map(number).filter(|it| it / EACH == thread);
         assert!(of_thread.eq(thread * EACH..(thread + 1) * EACH));
     }
-    assert_eq!(one.tcp.counts().dropped, 0);
 }
 
 #[test]
@@ -109,7 +108,7 @@ fn full_queue_drops_appends_and_reports_peer() {
         fn deliver(&self, _: littleraft_core::Message) {
             drop(self.0.lock());
         }
-        fn unreachable(&self, _: &str, _: &std::io::Error) {}
+        fn unreachable(&self, _: &str, _: &io::Error) {}
     }
     let (one, two) = (
         listen_with(Options {
@@ -127,7 +126,6 @@ fn full_queue_drops_appends_and_reports_peer() {
         one.send(&second, append(1, 2, number, vec![0; 100_000].into()));
     }
     one.wait_unreachable("queue is full", 1);
-    assert!(one.tcp.counts().dropped > 10);
     drop(held);
     two.stop();
 }
@@ -155,12 +153,15 @@ fn restarted_peer_is_redialed() {
 #[test]
 fn unused_address_is_no_longer_dialed() {
     let one = start(listen_with(Options {
-        idle_timeout: Duration::from_millis(500),
+        idle_timeout: Duration::from_secs(2),
+        handshake_timeout: NEVER,
         ..Options::default()
     }));
-    one.send("127.0.0.1:1", read(1, 2, 1));
-    one.wait_unreachable("refused", 1);
-    until("the address is dropped", || one.tcp.peers().is_empty());
+    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
+    one.send(&deaf.local_addr().unwrap().to_string(), read(1, 2, 1));
+    // Only stopping the link ends this dial.
+    let (mut stream, _) = deaf.accept().unwrap();
+    io::copy(&mut stream, &mut io::sink()).unwrap();
 }
 
 #[test]
@@ -202,14 +203,37 @@ fn stop_joins_all_threads_promptly() {
     one.send(&two.address, read(1, 2, 1));
     one.send(&two.address, piece(1, 2, 1, vec![0; 1000].into()));
     two.recorder.wait_messages(2);
-    // One connection stalls in its handshake, and one peer never responds.
-    let _silent = std::net::TcpStream::connect(&two.address).unwrap();
-    let deaf = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    // One connection stalls in its handshake, and one peer never responds to the greeting.
+    let _silent = TcpStream::connect(&two.address).unwrap();
+    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
     two.send(&deaf.local_addr().unwrap().to_string(), read(2, 3, 1));
+    let (mut greeted, _) = deaf.accept().unwrap();
+    greeted.read_exact(&mut [0]).unwrap();
     two.tcp.stop();
     // Every thread held a reference to the handler through the shared state.
     drop(two.tcp);
     assert_eq!(Arc::strong_count(&two.recorder), 1);
+}
+
+/// Linux ignores connection requests while the backlog is full, just like a partitioned host.
+#[cfg(target_os = "linux")]
+#[test]
+fn blocked_connect_times_out_and_is_interrupted_by_stop() {
+    let full = TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&full, 0).unwrap();
+    let address = full.local_addr().unwrap().to_string();
+    let _queued = TcpStream::connect(&address).unwrap();
+    let [patient, impatient] = [NEVER, Duration::from_millis(100)].map(|connect_timeout| {
+        let end = start(listen_with(Options {
+            connect_timeout,
+            idle_timeout: NEVER,
+            ..Options::default()
+        }));
+        end.send(&address, read(1, 2, 1));
+        end
+    });
+    impatient.wait_unreachable("timed out", 3);
+    patient.tcp.stop();
 }
 
 #[test]
@@ -236,7 +260,7 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
             }
             self.0.deliver(message);
         }
-        fn unreachable(&self, _: &str, _: &std::io::Error) {}
+        fn unreachable(&self, _: &str, _: &io::Error) {}
     }
     let options = Options {
         max_queue_bytes: 200 << 20,
@@ -259,103 +283,17 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
     assert!(all[1..].iter().map(number).eq(0..100));
 }
 
-/// A proxy to replica 2 that forwards data only when the test instructs it to.
-struct Way {
-    listener: TcpListener,
-    to: String,
-    /// Connections for non-urgent messages, which are never forwarded.
-    silent: Vec<TcpStream>,
-}
-
-/// A connection whose greeting has been read but not forwarded.
-struct Held {
-    stream: TcpStream,
-    greeting: [u8; 21],
-}
-
-impl Way {
-    /// Returns replicas 1 and 2, and the proxy through which 1 has started to send a message to 2.
-    fn between_two() -> (End, End, Self) {
-        let options = Options {
-            // The handshake timeout must not close connections in this test.
-            handshake_timeout: NEVER,
-            ..Options::default()
-        };
-        let (one, two) = (listen_with(options.clone()), listen_with(options));
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let there = listener.local_addr().unwrap().to_string();
-        let way = Self {
-            listener,
-            to: address(&two),
-            silent: Vec::new(),
-        };
-        let one = start(one);
-        let two = start(two);
-        one.send(&there, read(1, 2, 1));
-        (one, two, way)
-    }
-
-    /// Waits for the next connection for urgent messages.
-    fn next(&mut self) -> Held {
-        let mut next = None;
-        until("the proxy is dialed", || {
-            let Ok((mut stream, _)) = self.listener.accept() else {
-                return false;
-            };
-            stream.set_nonblocking(false).unwrap();
-            let mut greeting = [0; 21];
-            stream.read_exact(&mut greeting).unwrap();
-            const CLASS: usize = 16;
-            match greeting[CLASS] {
-                0 => next = Some(Held { stream, greeting }),
-                _ => self.silent.push(stream),
-            }
-            next.is_some()
-        });
-        next.unwrap()
-    }
-
-    /// Forwards a greeting to replica 2 and waits for its welcome.
-    fn greet(&self, held: &Held) -> (TcpStream, [u8; 21]) {
-        let mut stream = TcpStream::connect(&self.to).unwrap();
-        stream.write_all(&held.greeting).unwrap();
-        let mut answer = [0; 21];
-        stream.read_exact(&mut answer).unwrap();
-        (stream, answer)
-    }
-
-    /// Completes the handshake and forwards all further data from the dialer.
-    fn carry(&self, mut held: Held) {
-        let (mut there, answer) = self.greet(&held);
-        held.stream.write_all(&answer).unwrap();
-        thread::spawn(move || copy(&mut held.stream, &mut there));
-    }
-}
-
 /// Simulates a firewall that silently drops part of the handshake.
 #[test]
-fn stalled_handshake_is_retried_concurrently() {
-    let (_one, two, mut way) = Way::between_two();
-    let _silent = way.next();
-    let second = way.next();
-    way.carry(second);
-    two.recorder.wait_messages(1);
-}
-
-/// On a slow link, a peer dials again before it receives an answer. The second greeting must not
-/// close the connection in use.
-#[test]
-fn second_greeting_keeps_first_connection_open() {
-    let (one, two, mut way) = Way::between_two();
-    let (first, second) = (way.next(), way.next());
-    way.carry(first);
-    two.recorder.wait_messages(1);
-    let _late = way.greet(&second);
-    one.send(
-        &way.listener.local_addr().unwrap().to_string(),
-        read(1, 2, 2),
-    );
-    two.recorder.wait_messages(2);
-    assert!(one.recorder.with(|record| record.unreachable.is_empty()));
+fn stalled_handshake_is_retried() {
+    let one = start(listen_with(Options {
+        handshake_timeout: Duration::from_secs(1),
+        ..Options::default()
+    }));
+    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = deaf.local_addr().unwrap().to_string();
+    one.send(&address, read(1, 2, 1));
+    // The links for urgent and bulk messages each dial once, so a third connection is a retry.
+    let _silent = Vec::from_iter(deaf.incoming().take(3));
+    one.recorder.wait_rejection("not completed in time");
 }

@@ -3,14 +3,12 @@
 mod authority;
 mod common;
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fs, thread};
 
 use bytes::Bytes;
-use littleraft_net::{Options, Tls};
+use littleraft_net::Tls;
 
 use authority::{Authority, Issued, Side};
 use common::*;
@@ -62,7 +60,6 @@ fn messages_of_every_size_arrive_in_order() {
         one.send(&two.address, message.clone());
     }
     assert!(two.recorder.wait_messages(sent.len()) == sent);
-    assert_eq!(one.tcp.counts().dropped, 0);
 }
 
 #[test]
@@ -162,108 +159,4 @@ fn revocation_file_without_crl_is_rejected() {
     let handler = Arc::new(Recorder::default());
     let error = listen().secured_by(wrong).start(handler).unwrap_err();
     assert!(error.to_string().contains("contains no CRL"), "{error}");
-}
-
-/// A dialer whose traffic the test relays to an endpoint.
-struct Relayed {
-    _dialer: End,
-    near: TcpStream,
-    /// The dialer's first message.
-    client_hello: Vec<u8>,
-}
-
-impl Relayed {
-    fn dial(tls: Option<Tls>) -> Self {
-        let relay = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = relay.local_addr().unwrap().to_string();
-        let options = Options {
-            idle_timeout: NEVER,
-            ..patient()
-        };
-        let dialer = start(listen_with(options).secured_by(tls));
-        // The relay accepts only one connection, which may be for either class.
-        dialer.send(&address, read(2, 1, 1));
-        dialer.send(&address, append(2, 1, 1, Bytes::new()));
-        let (mut near, _) = relay.accept().unwrap();
-        let mut client_hello = vec![0; 5];
-        near.read_exact(&mut client_hello).unwrap();
-        let length = u16::from_be_bytes([client_hello[3], client_hello[4]]);
-        let mut rest = (&near).take(length.into());
-        rest.read_to_end(&mut client_hello).unwrap();
-        Self {
-            _dialer: dialer,
-            near,
-            client_hello,
-        }
-    }
-
-    /// Relays all remaining traffic in the background.
-    fn relay(&self, far: &TcpStream) {
-        for (from, to) in [(&self.near, far), (far, &self.near)] {
-            let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-            thread::spawn(move || {
-                let _ = io::copy(&mut from, &mut to);
-                to.shutdown(Shutdown::Both)
-            });
-        }
-    }
-}
-
-/// Connections that arrive during the round trip of a legitimate handshake must not evict it.
-#[test]
-fn flood_from_same_address_spares_active_handshake() {
-    let _turn = take_turn();
-    let folder = Folder::new("flood");
-    let authority = Authority::new(&folder.0);
-    let certificates = tls(&authority.issue("one"), &authority);
-    let listener = listen_with(patient()).secured_by(certificates.clone());
-    let one = start(listener);
-    let honest = Relayed::dial(certificates);
-    // The endpoint must respond before the flood starts.
-    let answered = || {
-        let mut stream = TcpStream::connect(&one.address).unwrap();
-        stream.write_all(&honest.client_hello).unwrap();
-        stream.peek(&mut [0]).unwrap();
-        stream
-    };
-    let far = answered();
-    let beginnings = [&[], &honest.client_hello[..40], b"GET / HTTP/1.1"];
-    drop(flood(&one.address, &beginnings));
-    // Fill all other slots, and make more dialers compete for one.
-    let places = 1..Options::default().max_handshakes;
-    let _others: Vec<_> = places.map(|_| answered()).collect();
-    let _flood = flood(&one.address, &[&honest.client_hello]);
-    honest.relay(&far);
-    one.recorder.wait_messages(1);
-}
-
-/// Dialers that stall after a valid first message must not keep their slots.
-#[test]
-fn handshake_flood_does_not_disrupt_peers() {
-    let _turn = take_turn();
-    let folder = Folder::new("started");
-    let authority = Authority::new(&folder.0);
-    let certificates = tls(&authority.issue("one"), &authority);
-    let options = Options {
-        handshake_round_trip: Options::default().handshake_round_trip,
-        ..patient()
-    };
-    let listener = listen_with(options).secured_by(certificates.clone());
-    let one = start(listener);
-    let peer = || {
-        let listener = listen().secured_by(certificates.clone());
-        start(listener)
-    };
-    let two = peer();
-    two.send(&one.address, read(2, 1, 1));
-    one.recorder.wait_messages(1);
-    let client_hello = Relayed::dial(certificates.clone()).client_hello;
-    let _flood = flood(&one.address, &[&client_hello]);
-    two.send(&one.address, read(2, 1, 2));
-    one.recorder.wait_messages(2);
-    let three = peer();
-    until("the new peer's message arrives", || {
-        three.send(&one.address, read(3, 1, 3));
-        one.recorder.with(|record| record.messages.len() > 2)
-    });
 }

@@ -17,10 +17,14 @@ const SHORT: Duration = Duration::from_millis(300);
 
 /// Encodes a greeting as specified in FORMAT.md.
 fn greeting(version: u16) -> BytesMut {
+    greeting_from(1, version)
+}
+
+fn greeting_from(endpoint: u64, version: u16) -> BytesMut {
     let mut out = BytesMut::from(&b"LRhi"[..]);
     out.put_u16_le(version);
     out.put_u16_le(13);
-    out.put_u64_le(1);
+    out.put_u64_le(endpoint);
     out.put_u8(0);
     let checksum = crc32c::crc32c(&out);
     out.put_u32_le(checksum);
@@ -37,8 +41,14 @@ fn frame(payload: &[u8]) -> BytesMut {
 }
 
 fn greeted(to: &End) -> TcpStream {
+    greeted_by(1, to)
+}
+
+fn greeted_by(endpoint: u64, to: &End) -> TcpStream {
     let mut stream = TcpStream::connect(&to.address).unwrap();
-    stream.write_all(&greeting(WIRE_VERSION)).unwrap();
+    stream
+        .write_all(&greeting_from(endpoint, WIRE_VERSION))
+        .unwrap();
     is_welcomed(&mut stream);
     stream
 }
@@ -149,7 +159,6 @@ fn invalid_frame_closes_only_its_connection() {
         stream.write_all(&bytes).unwrap();
         ends(stream);
         host.0.recorder.wait_rejection(text);
-        assert_eq!(host.0.tcp.counts().faults, 1);
         still_works(&host);
     }
 }
@@ -182,7 +191,7 @@ fn slow_sender_times_out() {
             greeting(WIRE_VERSION),
         ),
         (greeted(&frames.0), frame(&[0; 500])),
-        (greeted(&frames.0), frame(&[0; 500_000])),
+        (greeted_by(2, &frames.0), frame(&[0; 500_000])),
     ] {
         // This takes at most twenty seconds. A write fails once the other side has closed the
         // connection.
@@ -197,57 +206,47 @@ fn slow_sender_times_out() {
 }
 
 #[test]
-fn silent_connections_do_not_block_peers() {
-    let _turn = take_turn();
-    let two = listen_with(Options {
-        // The handshake timeout must not close connections in this test.
-        handshake_timeout: NEVER,
-        ..Options::default()
-    });
-    let three = listen();
-    let two = start(two);
-    let silent: Vec<_> = (0..200)
-        .map(|_| TcpStream::connect(&two.address).unwrap())
-        .collect();
-    let host = (two, start(three));
-    still_works(&host);
-    wait_until_closed(&silent, 200 - 128);
+fn concurrent_handshakes_are_limited() {
+    let host = host_with(|options| options.handshake_timeout = NEVER);
+    let connect = || TcpStream::connect(&host.0.address).unwrap();
+    let mut established = greeted(&host.0);
+    let mut silent: Vec<_> = (0..64).map(|_| connect()).collect();
+    ends(connect());
+    host.0.recorder.wait_rejection("too many connections");
+
+    // The limit affects neither established connections nor the handshakes within it.
+    established
+        .write_all(&frame(&read(3, 2, 99).to_bytes()))
+        .unwrap();
+    host.0.recorder.wait_messages(1);
+    silent[63]
+        .write_all(&greeting_from(2, WIRE_VERSION))
+        .unwrap();
+    is_welcomed(&mut silent[63]);
+    greeted_by(3, &host.0);
 }
 
-/// Connections from one host must not evict another host's handshake. Only Linux routes all of
-/// 127.0.0.0/8 to loopback.
-#[cfg(target_os = "linux")]
 #[test]
-fn flood_from_other_address_spares_slow_handshake() {
-    use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
-
-    let _turn = take_turn();
-    let two = start(listen_with(patient()));
-    let slow = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
-    bind(&slow, &std::net::SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
-    connect(&slow, &two.tcp.local_addr()).unwrap();
-    let (mut slow, bytes) = (TcpStream::from(slow), greeting(WIRE_VERSION));
-    slow.write_all(&bytes[..12]).unwrap();
-    let flood = flood(&two.address, &[&[], &bytes[..12], b"GET / HTTP/1.1"]);
-    slow.write_all(&bytes[12..]).unwrap();
-    is_welcomed(&mut slow);
-    drop(flood);
+fn connections_are_limited() {
+    let host = host_with(|options| options.max_peers = 3);
+    let mut open = [1, 2, 3].map(|endpoint| greeted_by(endpoint, &host.0));
+    ends(TcpStream::connect(&host.0.address).unwrap());
+    host.0.recorder.wait_rejection("too many connections");
+    open[0]
+        .write_all(&frame(&read(1, 2, 1).to_bytes()))
+        .unwrap();
+    host.0.recorder.wait_messages(1);
 }
 
-/// Greetings must neither occupy any number of threads, nor displace a connection that is in use.
+/// The dialer may have been unable to close the old connection, for example during a partition.
 #[test]
-fn unused_connections_are_bounded() {
-    let two = start(listen_with(Options {
-        max_peers: 33,
-        idle_timeout: NEVER,
-        ..Options::default()
-    }));
-    let mut used = greeted(&two);
-    used.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
-    two.recorder.wait_messages(1);
-    let unused: Vec<_> = (0..50).map(|_| greeted(&two)).collect();
-    wait_until_closed(&unused, 50 - 32);
-    used.write_all(&frame(&read(1, 2, 2).to_bytes())).unwrap();
+fn new_connection_replaces_only_that_of_the_same_dialer() {
+    let (two, _three) = host();
+    let [old, other, new] = [1, 2, 1].map(|endpoint| greeted_by(endpoint, &two));
+    ends(old);
+    for mut stream in [&other, &new] {
+        stream.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
+    }
     two.recorder.wait_messages(2);
 }
 

@@ -2,9 +2,8 @@
 #![allow(dead_code, missing_docs)] // each test file uses only a subset
 
 use std::io::{self, Write as _};
-use std::net::TcpStream;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -230,46 +229,4 @@ pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
         assert!(Instant::now() < end, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(5));
     }
-}
-
-/// Returns options with which handshakes effectively never time out.
-pub fn patient() -> Options {
-    Options {
-        handshake_timeout: NEVER,
-        handshake_round_trip: NEVER,
-        ..Options::default()
-    }
-}
-
-/// Serializes the tests that open many connections, which together would exceed the usual limit of
-/// 1,024 file descriptors.
-pub fn take_turn() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Opens 300 connections that each send one of `beginnings` and then stall. Returns once the
-/// endpoint has closed those that exceed its limits.
-pub fn flood(address: &str, beginnings: &[&[u8]]) -> Vec<TcpStream> {
-    let connect = |bytes: &&[u8]| {
-        let mut stream = TcpStream::connect(address).unwrap();
-        // The endpoint may already have closed the connection.
-        let _ = stream.write_all(bytes);
-        stream
-    };
-    let all: Vec<_> = beginnings.iter().cycle().take(300).map(connect).collect();
-    wait_until_closed(&all, all.len() - 128 - Options::default().max_handshakes);
-    all
-}
-
-/// Waits until the other side has closed `count` of these connections.
-pub fn wait_until_closed(all: &[TcpStream], count: usize) {
-    let is_closed = |stream: &&TcpStream| {
-        stream.set_nonblocking(true).unwrap();
-        let rest = io::copy(&mut &**stream, &mut io::sink());
-        !rest.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    };
-    until("enough connections are closed", || {
-        all.iter().filter(is_closed).count() >= count
-    });
 }
