@@ -9,7 +9,7 @@ use bytes::Bytes;
 use littleraft::Replica;
 use littleraft::cluster::{MemberChange, Membership, ReplicaId};
 use littleraft::config::Timing;
-use littleraft::error::{MembersError, ProposeError, ReadError, StopReason, TransferError};
+use littleraft::error::{Unavailable, MembersError, ProposeError, ReadError, StopReason, TransferError};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status as ReplicaStatus};
@@ -21,7 +21,7 @@ use crate::barrier::ReadBarrier;
 use crate::command::command::Kind;
 use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
-use crate::status::{
+use crate::status::{unavailable_status, 
     log_full, members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
     too_many_requests, transfer_took_too_long,
 };
@@ -110,7 +110,7 @@ impl Node {
         let pending = self.metrics.propose();
         let applied = loop {
             match self.replica.propose(command.clone()).await {
-                Err(ProposeError::DiskFull) if started_at.elapsed() < patience => {
+                Err(ProposeError::Unavailable(Unavailable::DiskFull)) if started_at.elapsed() < patience => {
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
                 applied => break applied,
@@ -396,9 +396,7 @@ pub async fn until<M: RawStateMachine>(
 
 fn read_error_status(error: ReadError) -> Status {
     match error {
-        ReadError::Busy => too_many_requests(),
-        ReadError::Stopped | ReadError::Repairing => stopped(),
-        ReadError::MachineBusy => timed_out(),
+        ReadError::Unavailable(cause) => unavailable_status(cause),
         // Reads are always safe to retry, so there is no separate error for an unknown outcome.
         _ => no_leader(),
     }
@@ -408,12 +406,8 @@ fn read_error_status(error: ReadError) -> Status {
 /// nothing was proposed, so a proposal with an unknown outcome is reported as a timeout instead.
 pub fn propose_error_status(error: ProposeError) -> Status {
     match error {
-        ProposeError::NoLeader | ProposeError::Rejected(_) => no_leader(),
-        ProposeError::Busy => too_many_requests(),
-        ProposeError::DiskFull => log_full(),
-        ProposeError::ApplyPaused => Status::unavailable(format!("etcdserver: {error}")),
+        ProposeError::Unavailable(cause) => unavailable_status(cause),
         ProposeError::TooLarge { .. } => rejected(Rejection::TooLarge),
-        ProposeError::Stopped | ProposeError::Repairing => stopped(),
         _ => timed_out(),
     }
 }

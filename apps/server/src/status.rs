@@ -1,6 +1,6 @@
 //! Converts errors to gRPC statuses. etcd clients match on both the codes and the messages.
 
-use littleraft::error::{ChangeError, MembersError};
+use littleraft::error::{Unavailable, ChangeError, MembersError};
 use tonic::{Code, Status};
 
 use crate::store::{AuthRejection, Rejection, ShrinkError};
@@ -43,20 +43,26 @@ pub fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
+/// Returns the status for a request that has had no effect, and that the client may retry.
+pub fn unavailable_status(cause: Unavailable) -> Status {
+    match cause {
+        Unavailable::NoLeader | Unavailable::Rejected(_) | Unavailable::NotReached(_) => no_leader(),
+        Unavailable::Busy => too_many_requests(),
+        Unavailable::MachineBusy => timed_out(),
+        Unavailable::DiskFull => log_full(),
+        Unavailable::Stopped | Unavailable::Repairing => stopped(),
+        _ => Status::unavailable(format!("etcdserver: {cause}")),
+    }
+}
+
 /// Returns the status for a failed membership change.
 pub fn members_error_status(error: MembersError) -> Status {
     match error {
-        MembersError::NoLeader => no_leader(),
-        MembersError::Busy => too_many_requests(),
-        MembersError::DiskFull => log_full(),
-        MembersError::Stopped | MembersError::Repairing => stopped(),
+        MembersError::Unavailable(cause) => unavailable_status(cause),
         MembersError::Rejected(error) => change_rejected(error),
-        MembersError::BadAddress { .. } => bad_member_urls(),
-        MembersError::ApplyPaused
-        | MembersError::InProgress
-        | MembersError::VersionMismatch { .. } => {
-            Status::unavailable(format!("etcdserver: {error}"))
-        }
+        // Only the URLs of a change come from the client.
+        MembersError::Invalid(_) => bad_member_urls(),
+        MembersError::VersionMismatch { .. } => Status::unavailable(format!("etcdserver: {error}")),
         _ => timed_out(),
     }
 }

@@ -106,7 +106,7 @@ impl Timing {
     pub fn check(&self) -> Result<(), ConfigError> {
         // Operating systems do not schedule threads reliably at shorter intervals.
         if self.heartbeat < Duration::from_millis(1) || self.election < Duration::from_millis(10) {
-            return Err(ConfigError::Timing(*self));
+            return Err(ConfigError(*self));
         }
         self.check_consistency()
     }
@@ -116,7 +116,7 @@ impl Timing {
     pub(crate) fn check_consistency(&self) -> Result<(), ConfigError> {
         let is_ordered = self.heartbeat <= self.election / 2;
         if self.heartbeat.is_zero() || !is_ordered || self.election > Duration::from_secs(3600) {
-            return Err(ConfigError::Timing(*self));
+            return Err(ConfigError(*self));
         }
         Ok(())
     }
@@ -146,20 +146,13 @@ pub struct Leases {
     pub drift: Duration,
 }
 
-/// An invalid configuration.
+/// The error returned by [`Timing::check`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum ConfigError {
-    /// The timeouts were rejected by [`Timing::check`].
-    Timing(Timing),
-}
+pub struct ConfigError(pub(crate) Timing);
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Timing(Timing {
-            heartbeat,
-            election,
-        }) = self;
+        let (heartbeat, election) = (self.0.heartbeat, self.0.election);
         write!(
             f,
             "heartbeat {heartbeat:?} with election timeout {election:?}: the heartbeat must be \

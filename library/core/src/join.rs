@@ -118,6 +118,8 @@ impl JoinRejection {
     }
 }
 
+impl core::error::Error for JoinRejection {}
+
 impl fmt::Display for JoinRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -204,6 +205,69 @@ pub enum ChangeError {
     #[n(12)]
     Unreadable,
 }
+
+impl fmt::Display for ChangeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InProgress => f.write_str("another membership change is in progress"),
+            Self::MemberNotFound(id) => write!(f, "replica {id} is not a member"),
+            Self::AlreadyMember(id) => write!(
+                f,
+                "replica {id} is already a member; a new member needs an id that has never been \
+                 used"
+            ),
+            Self::AddressInUse(address, by) => write!(
+                f,
+                "{address} is the address of replica {by}; each member needs a unique address"
+            ),
+            Self::NoVoters => f.write_str(
+                "no voter would remain eligible to become leader; keep a voter that is not a \
+                 witness, or add one first",
+            ),
+            Self::Unconfirmed => f.write_str(
+                "the new voters have not confirmed in time that they can write; try again",
+            ),
+            Self::NoQuorum(absent) => {
+                let absent = absent.iter().map(|id| alloc::format!("replica {id}"));
+                write!(
+                    f,
+                    "there would be no quorum without {} (unreachable, lagging or unable to \
+                     write); repair or remove such members first",
+                    Vec::from_iter(absent).join(", ")
+                )
+            }
+            Self::NoEligibleLeader => f.write_str(
+                "too few full replicas have caught up, and witnesses do not keep all log entries; \
+                 wait until another full replica has caught up",
+            ),
+            Self::Lagging(id, Some(entries)) => write!(
+                f,
+                "replica {id} is {entries} entries behind; wait until it has caught up before \
+                 making it a voter"
+            ),
+            Self::Lagging(id, None) => write!(
+                f,
+                "replica {id} is unreachable; check that it is running and that its address is \
+                 correct"
+            ),
+            Self::Timing(timing) => crate::ConfigError(*timing).fmt(f),
+            Self::Witness(id) => write!(
+                f,
+                "replica {id} is a witness and cannot become leader; only full replicas can have \
+                 a priority"
+            ),
+            Self::StillActive(id) => write!(
+                f,
+                "replica {id} is still in contact; another process may be running with the same id"
+            ),
+            Self::Unreadable => f.write_str(
+                "cannot decode the membership change, which was sent by a different version",
+            ),
+        }
+    }
+}
+
+impl core::error::Error for ChangeError {}
 
 /// The server states of Raft Figure 4, plus the pre-vote phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

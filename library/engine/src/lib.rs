@@ -83,7 +83,6 @@ pub use startup::open_log::OpenLog;
 pub use startup::reconcile::{has_unreplicated_data, newest_membership, persisted_meta};
 pub use startup::start::{StartingReplica, Workers};
 pub use state_machine::StateMachine;
-pub use unavailable::Unavailable;
 
 /// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are
 /// released and the engine can measure the apply rate.

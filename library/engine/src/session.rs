@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # use littleraft::error::ProposeError;
+/// # use littleraft::error::{ProposeError, Unavailable};
 /// # use littleraft::request::ProposeOptions;
 /// # let replica = leader()?;
 /// let mut session = replica.register_session().wait()?;
@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 ///     match replica.propose_with(1, ProposeOptions::new().request_id(request_id)).wait() {
 ///         Ok(committed) => break committed.response,
 ///         // The retry has the same key, so the command cannot be applied twice.
-///         Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
+///         Err(ProposeError::Unknown(_) | ProposeError::Unavailable(Unavailable::NoLeader)) => {}
 ///         Err(error) => return Err(error.into()),
 ///     }
 /// };

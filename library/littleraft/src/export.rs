@@ -34,7 +34,8 @@ impl<M: RawStateMachine> Replica<M> {
     pub fn export_snapshot(&self) -> Pending<ExportedSnapshot<M::Snapshot>, ReadError> {
         self.runtime().export(|applier| {
             let full = applier.snapshot();
-            let full = full.map_err(|error| ReadError::Snapshot(error.to_string().into()))?;
+            let full = full
+                .map_err(|error| ReadError::Failed(format!("cannot take a snapshot: {error}")))?;
             let position = applier.applied();
             Ok(ExportedSnapshot { position, full })
         })
@@ -56,7 +57,7 @@ impl<M: RawStateMachine> Replica<M> {
             }
             entries.map_err(|error| match error {
                 StorageError::Compacted(_) => ReadError::Compacted { index: first },
-                error => ReadError::Storage(error),
+                error => ReadError::Failed(format!("cannot read the log: {error}")),
             })
         })
     }

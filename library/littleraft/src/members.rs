@@ -209,24 +209,28 @@ impl MemberChange {
     /// Checks the change for errors that can be detected without contacting the leader. If
     /// `are_hosts` is `true`, addresses must have the form `host:port`.
     pub(crate) fn check(&self, are_hosts: bool) -> Result<(), MembersError> {
+        let invalid = |text: &str| Err(MembersError::Invalid(text.into()));
         if self.changes.is_empty() {
-            return Err(MembersError::Empty);
+            return invalid("the membership change is empty; specify at least one change");
         }
         for change in &self.changes {
             let address = match change {
                 Change::Add(member) if member.id == ReplicaId(0) => {
-                    return Err(MembersError::ZeroId);
+                    return invalid(
+                        "0 is not a valid replica id; use a positive id that has never been used",
+                    );
                 }
                 Change::SetMetadata(_, data) if data.len() > METADATA_BYTES_MAX => {
-                    let (bytes, max_bytes) = (data.len(), METADATA_BYTES_MAX);
-                    return Err(MembersError::TooLarge { bytes, max_bytes });
+                    return invalid(&format!(
+                        "the metadata is too large ({} bytes, limit: {METADATA_BYTES_MAX})",
+                        data.len()
+                    ));
                 }
                 Change::Add(Member { address, .. }) | Change::SetAddress(_, address) => address,
                 _ => continue,
             };
             if are_hosts && !is_host_and_port(address) {
-                let address = address.clone();
-                return Err(MembersError::BadAddress { address });
+                return invalid(&format!("the address {address:?} is not a host:port"));
             }
         }
         Ok(())
@@ -266,19 +270,21 @@ impl MemberRules {
         for (at, Member { id, address, .. }) in members.iter().enumerate() {
             let (id, mut others) = (*id, members[..at].iter());
             if id.0 == 0 || others.clone().any(|other| other.id == id) {
-                return Err(StartError::BadMember { id });
+                return Err(StartError::Config(format!(
+                    "member id {id} is zero or appears twice; each replica needs a unique, \
+                     positive id"
+                )));
             }
             // A sole member with a custom transport needs no address.
             let is_unneeded = address.is_empty() && members.len() == 1 && !self.has_hosts;
             if !(is_unneeded || self.is_usable(address))
                 || others.any(|other| is_same_address(&other.address, address))
             {
-                let address = address.clone();
-                return Err(StartError::BadAddress { id, address });
+                return Err(bad_address(id, address));
             }
         }
         let is_listed = members.iter().any(|member| member.id == id);
-        is_listed.then_some(()).ok_or(StartError::NotAMember { id })
+        is_listed.then_some(()).ok_or_else(|| not_a_member(id))
     }
 
     pub(crate) fn is_usable(&self, address: &str) -> bool {
@@ -289,22 +295,40 @@ impl MemberRules {
     pub(crate) fn mark_witnesses(
         &self,
         id: ReplicaId,
-        is_witness: bool,
+        starts_as_witness: bool,
         members: &mut [Member],
     ) -> Result<(), StartError> {
         for &id in &self.witnesses {
             let named = members.iter_mut().find(|member| member.id == id);
-            named.ok_or(StartError::NotAMember { id })?.witness = true;
+            named.ok_or_else(|| not_a_member(id))?.witness = true;
         }
         if members.iter().all(|member| member.witness) {
-            return Err(StartError::NoEligibleLeader);
+            return Err(StartError::Config(
+                "all members are witnesses, so none can become leader; leave at least one, \
+                 preferably two, out of `BootstrapOptions::witnesses`"
+                    .into(),
+            ));
         }
-        match (self.witnesses.contains(&id), is_witness) {
-            (true, false) => Err(StartError::IsWitness { id }),
-            (false, true) => Err(StartError::NotAWitness { id }),
-            _ => Ok(()),
+        let is_witness = self.witnesses.contains(&id);
+        if is_witness != starts_as_witness {
+            return Err(StartError::RoleMismatch { id, is_witness });
         }
+        Ok(())
     }
+}
+
+fn not_a_member(id: ReplicaId) -> StartError {
+    StartError::Config(format!(
+        "replica {id} is not among the members; use `join` for an existing cluster, or add it to \
+         the `members` of a new one"
+    ))
+}
+
+pub(crate) fn bad_address(id: ReplicaId, address: &str) -> StartError {
+    StartError::Config(format!(
+        "member {id} has an invalid address {address:?}; use one that no other member has, which \
+         is a host:port for TCP"
+    ))
 }
 
 /// Converts pairs of an id and an address to voters.

@@ -40,7 +40,7 @@ pub struct Options {
     pub catch_up_bytes: u64,
 
     /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
-    /// [`Busy`](crate::error::ProposeError::Busy). Defaults to 64 MiB. Use the same value on all
+    /// [`Busy`](crate::error::Unavailable::Busy). Defaults to 64 MiB. Use the same value on all
     /// replicas.
     pub uncommitted_bytes: usize,
     /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.

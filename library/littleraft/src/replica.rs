@@ -25,6 +25,8 @@ use crate::transport::Inbox;
 /// query would delay the heartbeats.
 const QUERY_BYTES_MAX: usize = 16 << 10;
 
+const NO_SESSIONS: &str = "sessions require the state machine to define `RESPONSE_ENCODING`";
+
 /// A handle to a running replica of the state machine `M`.
 ///
 /// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
@@ -70,7 +72,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// # Errors
     /// After [`ProposeError::Unknown`], the command may or may not have been applied. After any
     /// other error, it has definitely not been applied. An overloaded replica returns
-    /// [`ProposeError::Busy`].
+    /// [`Busy`](crate::error::Unavailable::Busy).
     pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
         self.propose_for_response(&command, ProposeOptions::new())
     }
@@ -119,12 +121,13 @@ impl<M: RawStateMachine> Replica<M> {
         let encoded = match encode::<M>(command) {
             Ok(encoded) => encoded,
             Err(error) => {
-                return waiter.fail(ProposeError::InvalidCommand(error.to_string().into()));
+                let text = format!("the command could not be encoded and decoded: {error}");
+                return waiter.fail(ProposeError::Invalid(text));
             }
         };
         let (kind, payload) = match options.request_id {
             Some(_) if M::RESPONSE_ENCODING.is_none() => {
-                return waiter.fail(ProposeError::NoSessions);
+                return waiter.fail(ProposeError::Invalid(NO_SESSIONS.into()));
             }
             Some(request_id) => (
                 EntryKind::Session,
@@ -150,7 +153,7 @@ impl<M: RawStateMachine> Replica<M> {
         let (answer, pending) = Responder::new();
         let waiter = Waiter::Session(answer);
         if M::RESPONSE_ENCODING.is_none() {
-            waiter.fail(ProposeError::NoSessions);
+            waiter.fail(ProposeError::Invalid(NO_SESSIONS.into()));
         } else {
             let payload = SessionCommand::Register.to_bytes();
             let proposal = Submission::new(EntryKind::Session, payload, waiter);
@@ -212,7 +215,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns [`ReadError::NotReached`] if the index is not applied within the timeout.
+    /// Returns [`NotReached`](crate::error::Unavailable::NotReached) if the index is not applied
+    /// within the timeout.
     pub fn read_at_least<T: Send + 'static>(
         &self,
         index: u64,
@@ -296,9 +300,12 @@ impl<M: RawStateMachine> Replica<M> {
     pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
         let (answer, pending) = Responder::new();
         let query = query.into();
-        let (bytes, max_bytes) = (query.len(), QUERY_BYTES_MAX);
-        if bytes > max_bytes {
-            answer.send(Err(ReadError::TooLarge { bytes, max_bytes }))
+        if query.len() > QUERY_BYTES_MAX {
+            answer.send(Err(ReadError::Invalid(format!(
+                "leader query is too large (limit: {QUERY_BYTES_MAX} bytes, size: {} bytes); split \
+                 it, or propose a command instead",
+                query.len()
+            ))))
         } else {
             self.runtime().input(EngineInput::Query(query, answer))
         }
@@ -322,7 +329,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// ```
     ///
     /// # Errors
-    /// Returns [`ReadError::Snapshot`] if the snapshot cannot be taken or stored. The log is not
+    /// Returns [`ReadError::Failed`] if the snapshot cannot be taken or stored. The log is not
     /// compacted in that case.
     pub fn take_snapshot(&self) -> Pending<u64, ReadError>
     where

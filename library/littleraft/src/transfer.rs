@@ -1,7 +1,7 @@
 //! Leadership transfers, which a follower forwards to its leader.
 
 use littleraft_core::ReplicaId;
-use littleraft_engine::error::TransferError;
+use littleraft_engine::error::{TransferError, Unavailable};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{EngineInput, TransferRequest};
@@ -45,18 +45,21 @@ impl<M: RawStateMachine> Replica<M> {
 /// Checks that leadership can be transferred to `to`, or to any other member if it is `None`.
 fn check_target(status: &Status, to: Option<ReplicaId>) -> Result<(), TransferError> {
     let members = status.membership();
-    match to {
-        _ if status.leader.is_none() => Err(TransferError::NoLeader),
-        Some(id) if members.is_witness(id) => Err(TransferError::Witness { id }),
-        Some(id) if !members.is_voter(id) => Err(TransferError::NotAVoter { id }),
-        None if members
-            .voters()
-            .filter(|id| !members.is_witness(*id))
-            .count()
-            < 2 =>
-        {
-            Err(TransferError::NoOtherCandidate)
+    let candidates = members.voters().filter(|id| !members.is_witness(*id));
+    let problem = match to {
+        _ if status.leader.is_none() => return Err(Unavailable::NoLeader.into()),
+        Some(id) if members.is_witness(id) => format!(
+            "replica {id} is a witness and cannot become leader; choose a voter that is a full \
+             replica"
+        ),
+        Some(id) if !members.is_voter(id) => format!(
+            "replica {id} is not a voter and cannot become leader; choose a voter, or promote it \
+             first"
+        ),
+        None if candidates.count() < 2 => {
+            "no other replica is eligible to become leader; add or promote a voter first".into()
         }
-        _ => Ok(()),
-    }
+        _ => return Ok(()),
+    };
+    Err(TransferError::Invalid(problem))
 }

@@ -17,7 +17,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use littleraft::Replica;
 use littleraft::cluster::{Member, MemberChange, ReplicaId};
 use littleraft::config::Timing;
-use littleraft::error::{ChangeError, MembersError, ProposeError, TransferError};
+use littleraft::error::{Unavailable, ChangeError, MembersError, ProposeError, TransferError};
 use littleraft::raw::RawStateMachine;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -139,10 +139,9 @@ impl IntoResponse for AdminError {
 
 impl From<MembersError> for AdminError {
     fn from(error: MembersError) -> Self {
-        use MembersError::{Busy, InProgress, NoLeader, Rejected, Repairing, Stopped};
         match error {
-            NoLeader | Busy | InProgress | Stopped | Repairing => Self::unavailable(error),
-            Rejected(ChangeError::Unconfirmed) => Self::unavailable(error),
+            MembersError::Unavailable(Unavailable::DiskFull | Unavailable::ApplyPaused) => Self::failed(error),
+            MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => Self::unavailable(error),
             _ => Self::failed(error),
         }
     }
@@ -236,7 +235,7 @@ async fn move_leader<M: RawStateMachine>(
 ) -> Result<Json<ReplicaId>, AdminError> {
     match replica.transfer_leadership(Some(to)).await {
         Ok(leader) => Ok(Json(leader)),
-        Err(error @ TransferError::NoLeader) => Err(AdminError::unavailable(error)),
+        Err(error @ TransferError::Unavailable(_)) => Err(AdminError::unavailable(error)),
         // A transfer that has started is not retried, because it delays proposals.
         Err(error) => Err(AdminError::failed(error)),
     }

@@ -86,8 +86,7 @@ pub enum ServeError {
 impl From<StartError> for ServeError {
     fn from(error: StartError) -> Self {
         match error {
-            StartError::IsWitness { .. } => Self::RoleMismatch { is_witness: false },
-            StartError::NotAWitness { .. } => Self::RoleMismatch { is_witness: true },
+StartError::RoleMismatch { is_witness, .. } => Self::RoleMismatch { is_witness: !is_witness },
             StartError::StateWithoutLog => Self::StoreWithoutLog,
             error => Self::Start(error),
         }
@@ -120,8 +119,7 @@ impl ServeError {
             | Self::Start(
                 StartError::Storage(StorageError::Corrupt(_))
                 | StartError::CorruptState(_)
-                | StartError::Diverged { .. }
-                | StartError::ClusterConflict { .. }
+                | StartError::Blocked { .. }
                 | StartError::ExistingState
                 | StartError::ForeignState,
             )
@@ -145,7 +143,7 @@ fn open_files_hint(error: &io::Error) -> String {
 
 fn start_hint(error: &StartError) -> String {
     match error {
-        StartError::UnreadableMemberFile { source, .. } => open_files_hint(source),
+        StartError::Io { source, .. } => open_files_hint(source),
         _ => String::new(),
     }
 }

@@ -8,7 +8,7 @@ use littleraft_core::{Change, Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;
-use crate::error::{ProposeError, ReadError, TransferError};
+use crate::error::{ReadError, Unavailable};
 use crate::inputs::TransferRequest;
 use crate::pending::{Responder, Wait};
 use crate::raw::RawStateMachine;
@@ -16,7 +16,6 @@ use crate::requests::changes::ChangeRequest;
 use crate::requests::completions::Completions;
 use crate::requests::reads::ReadTask;
 use crate::requests::submission::Submission;
-use crate::unavailable::Unavailable;
 
 /// The number of election timeouts that a failover with one split vote can take.
 const FAILOVER_TIMEOUTS: u32 = 5;
@@ -25,7 +24,7 @@ impl<M: RawStateMachine> Engine<M> {
     pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
         let timeout = submission.timeout.unwrap_or(self.config.timeout);
         if self.apply_wait() > timeout {
-            let reject = move || submission.waiter.fail(ProposeError::Busy);
+            let reject = move || submission.waiter.fail(Unavailable::Busy.into());
             return self.outputs.ended.add(reject);
         }
         let deadlines = match submission.timeout {
@@ -90,7 +89,9 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     fn reject_read(&mut self, task: Box<dyn ReadTask<M>>) {
-        self.outputs.ended.add(move || task.fail(ReadError::Busy));
+        self.outputs
+            .ended
+            .add(move || task.fail(Unavailable::Busy.into()));
     }
 
     pub(super) fn query_leader(
@@ -101,7 +102,7 @@ impl<M: RawStateMachine> Engine<M> {
     ) {
         let max_bytes = self.config.max_proposal_bytes;
         if !self.queries.has_room_for(&query, max_bytes) {
-            let error = ReadError::Busy;
+            let error = Unavailable::Busy.into();
             return self.outputs.ended.add(move || answer.send(Err(error)));
         }
         self.default_deadlines
@@ -130,7 +131,7 @@ impl<M: RawStateMachine> Engine<M> {
     /// to catch up, and one for the election. A follower allows a third one for its request.
     pub(super) fn transfer_leadership(&mut self, now: Now, request: TransferRequest) {
         let Some(leader) = self.raft.leader() else {
-            let outcome = Err(TransferError::NoLeader);
+            let outcome = Err(Unavailable::NoLeader.into());
             return self.outputs.ended.add(move || request.answer.send(outcome));
         };
         let targets = self
@@ -193,12 +194,9 @@ impl<M: RawStateMachine> Engine<M> {
         if !crate::is_due(self.next_expiry(), now) {
             return;
         }
-        let rejected = self.rejected.as_ref();
-        if rejected.is_some() {
-            self.proposals
-                .explain_no_leader(&ProposeError::no_leader(rejected));
-            self.reads
-                .explain_no_leader(&ReadError::no_leader(rejected));
+        if let Some(cause) = self.rejected.clone().map(Unavailable::Rejected) {
+            self.proposals.explain_no_leader(&cause.clone().into());
+            self.reads.explain_no_leader(&cause.into());
         }
         let extended = now.monotonic.saturating_sub(self.extension());
         let ended = &mut self.outputs.ended;
@@ -217,13 +215,12 @@ impl<M: RawStateMachine> Engine<M> {
     /// Stops the engine, and returns the completions of all pending requests. A request that may
     /// still take effect fails with an unknown outcome.
     pub fn stop(&mut self, cause: Unavailable, is_removed: bool) -> Completions {
-        let (propose, read, members) = cause.errors();
         let mut ended = mem::take(&mut self.outputs.ended);
-        self.proposals.stop(&propose, &mut ended);
-        self.reads.stop(&read, &mut ended);
-        self.queries.stop(&read, &mut ended);
+        self.proposals.stop(&cause.clone().into(), &mut ended);
+        self.reads.stop(&cause.clone().into(), &mut ended);
+        self.queries.stop(&cause.clone().into(), &mut ended);
         self.changes
-            .stop(&self.raft, is_removed, &members, &mut ended);
+            .stop(&self.raft, is_removed, &cause.into(), &mut ended);
         self.snapshot_sender.stop();
         ended
     }

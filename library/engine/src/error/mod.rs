@@ -1,10 +1,10 @@
-//! Error types, grouped by operation.
+//! Error types. Each operation has its own, with one variant for each thing that the caller can do.
 
 use std::sync::Arc;
 
 pub use littleraft_core::join::JoinRejection;
 pub use littleraft_core::{ChangeError, DecodeError};
-use littleraft_core::{ConfigError, LogId, ReplicaId};
+use littleraft_core::{LogId, ReplicaId};
 use thiserror::Error;
 
 pub use self::join::JoinError;
@@ -23,7 +23,8 @@ const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-he
     a backup";
 
 /// A peer's rejection of this replica or of its connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("replica {by} rejected this replica: {reason}")]
 pub struct Rejected {
     /// The replica that rejected this one.
     pub by: ReplicaId,
@@ -31,59 +32,61 @@ pub struct Rejected {
     pub reason: Arc<str>,
 }
 
-impl std::fmt::Display for Rejected {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "replica {} rejected this replica: {}",
-            self.by, self.reason
-        )
-    }
+/// The reason why a replica cannot serve a valid request.
+///
+/// The request has had no effect, so it is safe to retry with backoff or on another replica. Only
+/// [`Stopped`](Self::Stopped) is permanent.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Unavailable {
+    /// No leader accepted the request before the timeout: there was no leader, a leadership
+    /// transfer was in progress, or the outcome of earlier commands was still undecided.
+    #[error("no leader was found in time; retry when a majority is up")]
+    NoLeader,
+    /// No leader was found before the timeout, and a peer rejected this replica or its connection.
+    #[error("no leader was found in time, and {0}")]
+    Rejected(Rejected),
+    /// Too many requests are pending, or the state machine has such a large backlog that a proposal
+    /// might time out. Under sustained overload, the backlog is limited to the entries that can be
+    /// applied in about half of the timeout.
+    #[error("the replica is overloaded; try again later")]
+    Busy,
+    /// The state machine was busy until a read timed out.
+    #[error("the read timed out because the state machine was busy; retry, or use another replica")]
+    MachineBusy,
+    /// The index that a read requires was not applied locally before the timeout.
+    #[error(
+        "timed out waiting for index {0} to be applied; this replica is lagging, or the index is \
+         not from this cluster"
+    )]
+    NotReached(u64),
+    /// Another membership change was still in progress when this one timed out.
+    #[error("another membership change is still in progress; retry when that change has finished")]
+    ChangeInProgress,
+    /// The leader's disk is full, and no other replica can take over.
+    #[error("the leader's disk is full; free up disk space on the leader")]
+    DiskFull,
+    /// An error has paused the leader's state machine, and no other replica can take over.
+    #[error("the leader cannot apply entries; see the leader's status")]
+    ApplyPaused,
+    /// The replica is recovering lost or corrupt data.
+    #[error("the replica is being repaired; try again later, or use another replica")]
+    Repairing,
+    /// The replica has stopped. Only another replica can serve the request.
+    #[error("the replica has stopped; see its status for the reason")]
+    Stopped,
 }
 
 /// An error returned by a read. Reads are always safe to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No leader confirmed the read before the timeout.
-    #[error("no leader confirmed the read before the timeout; retry when a majority is up")]
-    NoLeader,
-    /// No leader was found before the timeout, and a peer rejected this replica or its connection.
-    #[error("no leader was found in time, and {0}")]
-    Rejected(Rejected),
-    /// The index was not applied locally before the timeout. Either this replica is lagging, or the
-    /// index does not exist yet.
-    #[error(
-        "timed out waiting for index {index} to be applied; this replica is lagging, or the index \
-         is not from this cluster"
-    )]
-    NotReached {
-        /// The index that was requested.
-        index: u64,
-    },
-    /// The state machine was busy until the read timed out.
-    #[error("the read timed out because the state machine was busy; retry, or use another replica")]
-    MachineBusy,
-    /// Too many reads or leader queries are pending on this replica. Retry with backoff.
-    #[error("too many requests are pending; try again later")]
-    Busy,
+    /// The replica cannot serve the read now.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
     /// The leader query exceeds the size limit.
-    #[error(
-        "leader query is too large (limit: {max_bytes} bytes, size: {bytes} bytes); split it, or \
-         propose a command instead"
-    )]
-    TooLarge {
-        /// The size of the query in bytes.
-        bytes: usize,
-        /// The maximum size in bytes.
-        max_bytes: usize,
-    },
-    /// The replica has stopped.
-    #[error("the replica has stopped; see its status for the reason")]
-    Stopped,
-    /// The replica is recovering lost or corrupt data.
-    #[error("the replica is being repaired; try again later, or use another replica")]
-    Repairing,
+    #[error("{0}")]
+    Invalid(String),
     /// The log no longer contains the entry.
     #[error(
         "entry {index} is no longer in the log; export a snapshot, then resume after its position"
@@ -92,57 +95,31 @@ pub enum ReadError {
         /// The index that was requested.
         index: u64,
     },
-    /// The log cannot be read.
-    #[error("cannot read the log: {0}")]
-    Storage(StorageError),
-    /// A snapshot cannot be taken or stored. The log is kept.
-    #[error("cannot take a snapshot: {0}")]
-    Snapshot(Arc<str>),
+    /// The log cannot be read, or a snapshot cannot be taken or stored.
+    #[error("{0}")]
+    Failed(String),
     /// The read closure or the leader's `handle_query` panicked. The replica keeps running.
     #[error("the read or query panicked; a retry would probably panic too")]
     Panicked,
 }
 
-impl ReadError {
-    /// Returns the error for a replica that has no leader.
-    pub(crate) fn no_leader(rejected: Option<&Rejected>) -> Self {
-        rejected.cloned().map_or(Self::NoLeader, Self::Rejected)
-    }
-}
-
 impl Abandoned for ReadError {
     fn abandoned() -> Self {
-        Self::Stopped
+        Unavailable::Stopped.into()
     }
 }
 
 /// An error returned by a leadership transfer. Unless the error is [`TimedOut`](Self::TimedOut),
 /// the transfer was not started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// No leader is known.
-    #[error("no leader is known; retry after an election")]
-    NoLeader,
-    /// No other replica in the cluster is eligible to become leader.
-    #[error("no other replica is eligible to become leader; add or promote a voter first")]
-    NoOtherCandidate,
-    /// The target is a witness.
-    #[error(
-        "replica {id} is a witness and cannot become leader; choose a voter that is a full replica"
-    )]
-    Witness {
-        /// The target of the transfer.
-        id: ReplicaId,
-    },
-    /// The target is not a voter in this replica's current membership.
-    #[error(
-        "replica {id} is not a voter and cannot become leader; choose a voter, or promote it first"
-    )]
-    NotAVoter {
-        /// The target of the transfer.
-        id: ReplicaId,
-    },
+    /// The replica cannot start a transfer now.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+    /// The target is a witness or not a voter, or no other replica is eligible to become leader.
+    #[error("{0}")]
+    Invalid(String),
     /// No new leader was observed before the timeout, or this replica has stopped.
     #[error(
         "leadership transfer timed out; check that the target is running and reachable, then retry"
@@ -163,47 +140,12 @@ impl Abandoned for TransferError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MembersError {
-    /// The request contains no changes.
-    #[error("the membership change is empty; specify at least one change")]
-    Empty,
-    /// A new member has the invalid id 0.
-    #[error(
-        "0 is not a valid replica id; nothing was changed; use a positive id that has never been \
-         used"
-    )]
-    ZeroId,
-    /// The metadata is too large.
-    #[error("metadata is too large ({bytes} bytes, limit: {max_bytes}); nothing was changed")]
-    TooLarge {
-        /// Its size in bytes.
-        bytes: usize,
-        /// The limit.
-        max_bytes: usize,
-    },
-    /// The address is not valid for the built-in transport.
-    #[error("invalid address {address:?}, expected host:port; nothing was changed")]
-    BadAddress {
-        /// The invalid address.
-        address: String,
-    },
-    /// No leader was found before the timeout.
-    #[error("no leader was found in time; nothing was changed; retry when a majority is up")]
-    NoLeader,
-    /// Too many proposals are pending.
-    #[error("too many proposals are pending; nothing was changed; try again later")]
-    Busy,
-    /// The leader's disk is full.
-    #[error("the leader's disk is full; nothing was changed; free up disk space on the leader")]
-    DiskFull,
-    /// An error has paused the leader's state machine, and no other replica can take over.
-    #[error("the leader cannot apply entries; nothing was changed; see the leader's status")]
-    ApplyPaused,
-    /// Another membership change was still in progress when the request timed out.
-    #[error(
-        "another membership change is still in progress; nothing was changed; retry when that \
-         change has finished"
-    )]
-    InProgress,
+    /// The replica cannot change the membership now.
+    #[error("nothing was changed, because {0}")]
+    Unavailable(Unavailable),
+    /// The change is empty, or has an invalid id, address or metadata.
+    #[error("nothing was changed, because {0}")]
+    Invalid(String),
     /// The membership version differs from the expected one.
     #[error(
         "membership version mismatch (expected {expected}, found {found}), so nothing was changed; \
@@ -216,24 +158,15 @@ pub enum MembersError {
         found: u64,
     },
     /// The leader rejected the change.
-    #[error("{}; nothing was changed", describe(.0))]
+    #[error("{0}; nothing was changed")]
     Rejected(ChangeError),
-    /// The replica has stopped.
-    #[error(
-        "the replica has stopped; nothing was changed; see the replica's status for the reason"
-    )]
-    Stopped,
-    /// The replica is recovering lost or corrupt data.
-    #[error("the replica is being repaired; nothing was changed; try another replica")]
-    Repairing,
     /// The new members were added, but did not catch up before the timeout. They will become voters
     /// once they have caught up. Until then, the members that they are replacing, if any, remain
     /// voters.
     #[error(
-        "{} joined, but did not catch up in time ({}); a new member becomes a voter once it has \
+        "{} joined, but did not catch up in time ({why}); a new member becomes a voter once it has \
          caught up; remove any member that cannot catch up",
-        list(.members),
-        describe(.why)
+        list(.members)
     )]
     NotCaughtUp {
         /// The new members.
@@ -262,65 +195,9 @@ impl Abandoned for MembersError {
     }
 }
 
-fn describe(error: &ChangeError) -> String {
-    match error {
-        ChangeError::InProgress => "another membership change is in progress".into(),
-        ChangeError::MemberNotFound(id) => format!("replica {id} is not a member"),
-        ChangeError::AlreadyMember(id) => {
-            format!(
-                "replica {id} is already a member; a new member needs an id that has never \
-                 been used"
-            )
-        }
-        ChangeError::AddressInUse(address, by) => {
-            format!("{address} is the address of replica {by}; each member needs a unique address")
-        }
-        ChangeError::NoQuorum(absent) => {
-            let absent = list(absent);
-            format!(
-                "there would be no quorum without {absent} (unreachable, lagging or unable to \
-                 write); repair or remove such members first"
-            )
-        }
-        ChangeError::Unconfirmed => {
-            "the new voters have not confirmed in time that they can write; try again".into()
-        }
-        ChangeError::NoEligibleLeader => {
-            "too few full replicas have caught up, and witnesses do not keep all log entries; \
-             wait until another full replica has caught up"
-                .into()
-        }
-        ChangeError::NoVoters => {
-            "no voter would remain eligible to become leader; keep a voter that is not a witness, \
-             or add one first"
-                .into()
-        }
-        ChangeError::Lagging(id, Some(entries)) => {
-            format!(
-                "replica {id} is {entries} entries behind; wait until it has caught up before \
-                 making it a voter"
-            )
-        }
-        ChangeError::Lagging(id, None) => {
-            format!(
-                "replica {id} is unreachable; check that it is running and that its address \
-                 is correct"
-            )
-        }
-        ChangeError::Witness(id) => {
-            format!(
-                "replica {id} is a witness and cannot become leader; only full replicas can \
-                 have a priority"
-            )
-        }
-        ChangeError::StillActive(id) => {
-            format!(
-                "replica {id} is still in contact; another \
-                 process may be running with the same id"
-            )
-        }
-        ChangeError::Timing(timing) => ConfigError::Timing(*timing).to_string(),
-        _ => "cannot decode the membership change, which was sent by a different version".into(),
+impl From<Unavailable> for MembersError {
+    fn from(cause: Unavailable) -> Self {
+        Self::Unavailable(cause)
     }
 }
 

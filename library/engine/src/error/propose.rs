@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::Rejected;
+use super::Unavailable;
 use crate::pending::Abandoned;
 
 /// An error returned by a proposal.
@@ -13,32 +13,13 @@ use crate::pending::Abandoned;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// No leader accepted the command before the timeout: there was no leader, a leadership
-    /// transfer was in progress, or the outcome of earlier commands was still undecided. The
-    /// command was not applied; retry when a majority is up.
-    #[error("no leader was found in time; nothing was proposed; retry when a majority is up")]
-    NoLeader,
-    /// No leader was found before the timeout, and a peer rejected this replica or its connection.
-    /// Nothing was proposed.
-    #[error("no leader was found in time, and {0}; nothing was proposed")]
-    Rejected(Rejected),
-    /// The replica is overloaded. Nothing was proposed; retry with backoff.
-    ///
-    /// Either too many proposals are uncommitted, or this replica's state machine has such a large
-    /// backlog that the proposal might time out. Under sustained overload, the backlog is limited
-    /// to the entries that can be applied in about half of the timeout.
-    #[error("the replica is overloaded; nothing was proposed; try again later")]
-    Busy,
-    /// The leader's disk is full, and no other replica can take over. Nothing was proposed.
-    #[error("the leader's disk is full; nothing was proposed; free up disk space on the leader")]
-    DiskFull,
-    /// An error has paused the leader's state machine, and no other replica can take over.
-    #[error("the leader cannot apply entries; nothing was proposed; see the leader's status")]
-    ApplyPaused,
-    /// The command cannot be encoded, or the encoded command cannot be decoded. Nothing was
-    /// proposed.
-    #[error("the command could not be encoded and decoded: {0}; nothing was proposed")]
-    InvalidCommand(std::sync::Arc<str>),
+    /// The replica cannot propose the command now.
+    #[error("nothing was proposed, because {0}")]
+    Unavailable(Unavailable),
+    /// The command cannot be encoded and decoded, or it uses a session although the state machine
+    /// has no response encoding. A retry fails in the same way.
+    #[error("{0}; nothing was proposed")]
+    Invalid(String),
     /// The command does not fit into a message.
     #[error("the command is too large ({bytes} bytes, limit: {max_bytes}); nothing was proposed")]
     TooLarge {
@@ -92,19 +73,6 @@ pub enum ProposeError {
         /// The command's sequence number.
         number: u64,
     },
-    /// The state machine has no response encoding, which sessions require. Nothing was proposed.
-    #[error(
-        "sessions require the state machine to define `RESPONSE_ENCODING`; nothing was proposed"
-    )]
-    NoSessions,
-    /// The replica has stopped. Nothing was proposed.
-    #[error(
-        "the replica has stopped; nothing was proposed; see the replica's status for the reason"
-    )]
-    Stopped,
-    /// The replica is recovering lost or corrupt data. Nothing was proposed.
-    #[error("the replica is being repaired; nothing was proposed; try another replica")]
-    Repairing,
     /// The command may have been applied, or may be applied later. Check the state before proposing
     /// the command again.
     ///
@@ -118,27 +86,18 @@ pub enum ProposeError {
 }
 
 /// The reason why a replica cannot determine the outcome of a proposal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum UnknownCause {
     /// The proposal timed out after it was sent to a leader.
+    #[error("the proposal timed out")]
     Timeout,
     /// The replica was lagging, and received a snapshot instead of the log entries from which it
     /// could determine the outcome.
+    #[error("this replica received a snapshot instead of the log entries that show the outcome")]
     Snapshot,
     /// The replica that received the proposal has stopped.
+    #[error("the replica has stopped")]
     Stopped,
-}
-
-impl std::fmt::Display for UnknownCause {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Timeout => "the proposal timed out",
-            Self::Snapshot => {
-                "this replica received a snapshot instead of the log entries that show the outcome"
-            }
-            Self::Stopped => "the replica has stopped",
-        })
-    }
 }
 
 impl ProposeError {
@@ -146,10 +105,11 @@ impl ProposeError {
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
+}
 
-    /// Returns the error for a replica that has no leader.
-    pub(crate) fn no_leader(rejected: Option<&Rejected>) -> Self {
-        rejected.cloned().map_or(Self::NoLeader, Self::Rejected)
+impl From<Unavailable> for ProposeError {
+    fn from(cause: Unavailable) -> Self {
+        Self::Unavailable(cause)
     }
 }
 

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::error::Rejected;
+use crate::error::Unavailable;
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
-use crate::unavailable::Unavailable;
 
 /// The limits on the number of waiting requests, and on the size of their payloads.
 const COUNT_MAX: usize = 1 << 16;
@@ -30,7 +29,7 @@ impl<M: RawStateMachine> Requests<M> {
     /// Queues a request, or rejects it at the limits.
     pub fn add(&mut self, now: u64, default_timeout: Duration, mut request: EngineInput<M>) {
         if self.waiting.len() >= COUNT_MAX || self.bytes >= BYTES_MAX {
-            return Unavailable::Busy.reject(request);
+            return request.reject(Unavailable::Busy);
         }
         let timeout = own_timeout(&mut request).map_or(default_timeout, |timeout| *timeout);
         let nanos = timeout.as_nanos().try_into().unwrap_or(u64::MAX);
@@ -39,13 +38,13 @@ impl<M: RawStateMachine> Requests<M> {
     }
 
     /// Fails the requests whose deadline has passed.
-    pub fn expire(&mut self, now: u64, cause: Unavailable, rejected: Option<&Rejected>) {
+    pub fn expire(&mut self, now: u64, cause: Unavailable) {
         for (deadline, request) in std::mem::take(&mut self.waiting) {
             if now < deadline {
                 self.waiting.push((deadline, request));
             } else {
                 self.bytes -= request.bytes();
-                cause.reject_because(rejected, request);
+                request.reject(cause.clone());
             }
         }
     }
@@ -65,7 +64,7 @@ impl<M: RawStateMachine> Requests<M> {
 impl<M: RawStateMachine> Drop for Requests<M> {
     /// A request that was merely dropped would report an unknown outcome.
     fn drop(&mut self) {
-        self.expire(u64::MAX, Unavailable::Stopped, None);
+        self.expire(u64::MAX, Unavailable::Stopped);
     }
 }
 

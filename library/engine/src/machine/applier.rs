@@ -705,9 +705,11 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     fn reject_snapshots(&mut self, cause: Arc<str>) {
-        let snapshot_requests = std::mem::take(&mut self.snapshot_requests).into_iter();
-        snapshot_requests
-            .for_each(|(_, answer)| answer.send(Err(ReadError::Snapshot(cause.clone()))));
+        for (_, answer) in std::mem::take(&mut self.snapshot_requests) {
+            answer.send(Err(ReadError::Failed(format!(
+                "cannot take a snapshot: {cause}"
+            ))));
+        }
         self.snapshot_error = Some(cause);
     }
 }

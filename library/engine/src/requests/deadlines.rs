@@ -63,7 +63,7 @@ impl Deadlines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::ProposeError;
+    use crate::error::{ProposeError, Unavailable};
     use crate::pending::{Responder, Wait};
 
     #[test]
@@ -71,7 +71,7 @@ mod tests {
         let mut deadlines = Deadlines::default();
         let (open, pending) = Responder::<u8, ProposeError>::new();
         deadlines.add(7, open.expirable());
-        open.set_timeout_error(ProposeError::NoLeader);
+        open.set_timeout_error(Unavailable::NoLeader.into());
         for deadline in 10..10_000 {
             let (answer, pending) = Responder::<u8, ProposeError>::new();
             deadlines.add(deadline, answer.expirable());
@@ -83,7 +83,7 @@ mod tests {
         let mut ended = Completions::default();
         deadlines.expire(7, &mut ended);
         ended.wake_all();
-        assert_eq!(pending.wait(), Err(ProposeError::NoLeader));
+        assert_eq!(pending.wait(), Err(Unavailable::NoLeader.into()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use littleraft_core::{Input, LeaderQuery, Now, Raft};
 
 use crate::after;
-use crate::error::ReadError;
+use crate::error::{ReadError, Unavailable};
 use crate::pending::{Responder, Wait};
 use crate::requests::completions::Completions;
 
@@ -50,7 +50,7 @@ impl LeaderQueries {
             self.repeat_at = after(now, raft.election_timeout());
         }
         raft.step(now, Input::Query(number, query.clone()));
-        answer.set_timeout_error(ReadError::NoLeader);
+        answer.set_timeout_error(Unavailable::NoLeader.into());
         self.bytes += query.len();
         self.sent.insert(number, (query, answer));
     }

@@ -23,7 +23,7 @@ use std::ops::RangeBounds;
 use bytes::Bytes;
 use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
 
-use crate::error::{ProposeError, UnknownCause};
+use crate::error::{ProposeError, Unavailable, UnknownCause};
 use crate::machine::applier::Waiters;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
@@ -84,12 +84,12 @@ impl<R: Send + 'static> Proposals<R> {
         let is_full = self.bytes > 0 && self.bytes + submission.bytes() > self.max_bytes;
         self.bytes += submission.bytes();
         if is_full {
-            return self.fail(submission, ProposeError::Busy, ended);
+            return self.fail(submission, Unavailable::Busy.into(), ended);
         }
         submission
             .waiter
             .wait()
-            .set_timeout_error(ProposeError::NoLeader);
+            .set_timeout_error(Unavailable::NoLeader.into());
         self.unsent.push_back(submission);
     }
 
@@ -237,11 +237,13 @@ impl<R: Send + 'static> Proposals<R> {
             return;
         }
         match rejection {
-            Rejection::Busy => self.fail_sent(first_lost.., ProposeError::Busy, ended),
+            Rejection::Busy => self.fail_sent(first_lost.., Unavailable::Busy.into(), ended),
             Rejection::ApplyPaused => {
-                self.fail_sent(first_lost.., ProposeError::ApplyPaused, ended)
+                self.fail_sent(first_lost.., Unavailable::ApplyPaused.into(), ended)
             }
-            Rejection::DiskFull => self.fail_sent(first_lost.., ProposeError::DiskFull, ended),
+            Rejection::DiskFull => {
+                self.fail_sent(first_lost.., Unavailable::DiskFull.into(), ended)
+            }
             Rejection::Gap(_) => {
                 self.window = (self.sent.len() - first_lost).div_ceil(2);
                 self.requeue(first_lost);
@@ -286,7 +288,7 @@ impl<R: Send + 'static> Proposals<R> {
                 submission
                     .waiter
                     .wait()
-                    .set_timeout_error(ProposeError::NoLeader);
+                    .set_timeout_error(Unavailable::NoLeader.into());
                 self.unsent.push_front(submission);
             }
         }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use littleraft_core::{Input, Now, Raft};
 
-use crate::error::ReadError;
+use crate::error::{ReadError, Unavailable};
 use crate::pending::Wait;
 use crate::requests::completions::Completions;
 
@@ -43,7 +43,7 @@ impl<M: 'static> Reads<M> {
 
     /// Adds a read that needs a read index.
     pub fn add(&mut self, task: Box<dyn ReadTask<M>>) {
-        task.wait().set_timeout_error(ReadError::NoLeader);
+        task.wait().set_timeout_error(Unavailable::NoLeader.into());
         self.unsent.push_back(task);
     }
 
@@ -75,7 +75,7 @@ impl<M: 'static> Reads<M> {
     /// Adds a read that is served once `index` is applied, regardless of leader changes.
     pub fn await_index(&mut self, index: u64, task: Box<dyn ReadTask<M>>) {
         task.wait()
-            .set_timeout_error(ReadError::NotReached { index });
+            .set_timeout_error(Unavailable::NotReached(index).into());
         let at = self
             .confirmed
             .partition_point(|(read_index, _)| *read_index <= index);
@@ -94,7 +94,10 @@ impl<M: 'static> Reads<M> {
             .confirmed
             .partition_point(|(read_index, _)| *read_index <= applying);
         let ready = self.confirmed.drain(..count).map(|(_, task)| task);
-        ready.inspect(|task| task.wait().set_timeout_error(ReadError::MachineBusy))
+        ready.inspect(|task| {
+            task.wait()
+                .set_timeout_error(Unavailable::MachineBusy.into())
+        })
     }
 
     /// Removes the reads that have timed out.

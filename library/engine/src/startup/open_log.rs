@@ -6,7 +6,7 @@ use littleraft_core::{Codec, Identity, LogId, Membership, SnapshotMeta, Write};
 
 use super::reconcile::reset_log;
 use super::validate;
-use crate::error::StartError;
+use crate::error::{StartError, StopReason};
 use crate::machine::sessions::{Sessions, library_state};
 use crate::raw::{Kind, RawStateMachine};
 use crate::snapshots::stream::{self, FullSnapshot};
@@ -34,10 +34,13 @@ impl OpenLog {
             identity.replica = new.replica;
         } else if identity.replica != new.replica {
             let (stored, id) = (identity.replica, new.replica);
-            return Err(StartError::OtherReplica { stored, id });
+            return Err(StartError::Config(format!(
+                "the data directory belongs to replica {stored}, not to {id}; check the replica's \
+                 id, and use a different directory only for a new replica"
+            )));
         }
         match log.hard_state.diverged_at {
-            Some(at) => Err(StartError::ClusterLostEntries { at }),
+            Some(at) => Err(StartError::Stopped(StopReason::ClusterLostEntries { at })),
             None => Ok(Self { storage, opened }),
         }
     }

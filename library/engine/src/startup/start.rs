@@ -90,8 +90,7 @@ impl StartingReplica {
         } = self.recovery;
         let newest = self.opened.snapshots.last().cloned();
         let saved = self.opened.snapshots.iter().map(|base| base.position.index);
-        let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)
-            .map_err(StartError::Config)?;
+        let mut engine = Engine::new(config, engine, restored, at.position.index, saved, now)?;
         if !matches!(read_only("digest", || machine.digest()), Ok(None)) {
             engine.compare_digests();
         }
@@ -118,8 +117,9 @@ fn check_role<M: RawStateMachine>(opened: &Opened) -> Result<(), StartError> {
     let own = members.member(id);
     let own = own.filter(|_| members.contains(opened.identity.member_id()));
     match own.map(|member| member.witness) {
-        Some(true) if !M::Kind::IS_WITNESS => Err(StartError::IsWitness { id }),
-        Some(false) if M::Kind::IS_WITNESS => Err(StartError::NotAWitness { id }),
+        Some(is_witness) if is_witness != M::Kind::IS_WITNESS => {
+            Err(StartError::RoleMismatch { id, is_witness })
+        }
         _ => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 
 use littleraft_core::{Entry, EntryKind, LogId, Restored};
 
-use crate::error::StartError;
+use crate::error::{StartError, StorageError};
 use crate::storage::Opened;
 
 /// Fills in the derivable fields: if the tail is the whole log, its terms and membership entries.
@@ -81,7 +81,10 @@ pub(crate) fn check(opened: &Opened) -> Result<(), StartError> {
         ),
     ];
     match rules.into_iter().find(|(_, holds, _)| !holds) {
-        Some((part, _, problem)) => Err(StartError::InconsistentStorage { part, problem }),
+        Some((part, _, problem)) => Err(StartError::Storage(StorageError::fatal(format!(
+            "the storage is inconsistent: `{part}` {problem}; fix `Storage::open`, or replace this \
+             replica if its data is corrupt"
+        )))),
         None => Ok(()),
     }
 }

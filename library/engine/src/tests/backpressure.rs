@@ -55,7 +55,7 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
             .filter(|outcome| **outcome == wanted)
             .count()
     };
-    let (succeeded, busy) = (count(Ok(())), count(Err(ProposeError::Busy)));
+    let (succeeded, busy) = (count(Ok(())), count(Err(Unavailable::Busy.into())));
     let unknown = outcomes.len() - succeeded - busy;
     let summary = format!("{succeeded} succeeded, {busy} busy, {unknown} unknown");
     assert!(unknown * 100 < outcomes.len(), "{summary}");
@@ -103,7 +103,7 @@ fn uncommitted_proposals_count_as_backlog() {
     assert!(
         outcomes(rejected)
             .iter()
-            .all(|outcome| *outcome == Err(ProposeError::Busy))
+            .all(|outcome| *outcome == Err(Unavailable::Busy.into()))
     );
     proposals.truncate(2 * CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
@@ -116,7 +116,7 @@ fn membership_change_is_exempt_from_backpressure() {
     let version = cluster.nodes[leader].engine.raft().membership().version;
     let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
     cluster.pass(10 * TICK);
-    assert_eq!(outcomes(last), [Err(ProposeError::Busy)]);
+    assert_eq!(outcomes(last), [Err(Unavailable::Busy.into())]);
     assert!(cluster.nodes[leader].engine.raft().membership().version > version);
 }
 

@@ -19,7 +19,7 @@ use littleraft_core::{
 };
 
 use super::*;
-use crate::error::{ProposeError, ReadError, StopReason, UnknownCause};
+use crate::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
 use crate::memory_storage::MemoryStorage;
 use crate::pending::{Pending, Responder};
 use crate::raw::RawStateMachine;
@@ -270,9 +270,9 @@ fn reads_beyond_the_limit_are_rejected() {
     });
     engine.take_outputs(START).ended.wake_all();
     assert!(second.is_ready() && !first.is_ready());
-    assert_eq!(second.wait(), Err(ReadError::Busy));
-    engine.stop(crate::Unavailable::Stopped, false).wake_all();
-    assert_eq!(first.wait(), Err(ReadError::Stopped));
+    assert_eq!(second.wait(), Err(Unavailable::Busy.into()));
+    engine.stop(Unavailable::Stopped, false).wake_all();
+    assert_eq!(first.wait(), Err(Unavailable::Stopped.into()));
 }
 
 /// Leader queries are limited by size as well as by count, because a few large ones could exhaust
@@ -288,7 +288,7 @@ fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let mut engine = engine(Duration::from_secs(60));
     let [first, second] = [ask(&mut engine, START), ask(&mut engine, START)];
     assert!(second.is_ready() && !first.is_ready());
-    assert_eq!(second.wait(), Err(ReadError::Busy));
+    assert_eq!(second.wait(), Err(Unavailable::Busy.into()));
 
     let late = Now {
         monotonic: after(START, EngineConfig::default().timeout),
@@ -536,7 +536,7 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
         .finish(works, || false)
         .expect("shutdown should succeed");
     assert_eq!(served.wait(), Ok(0));
-    assert_eq!(dropped.wait(), Err(ReadError::Stopped));
+    assert_eq!(dropped.wait(), Err(Unavailable::Stopped.into()));
 }
 
 /// While a lagging replica is applying entries from its stored log, it receives a snapshot that

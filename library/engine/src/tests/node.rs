@@ -6,7 +6,7 @@ use littleraft_core::Change;
 
 use super::cluster::{Settings, TICK};
 use super::*;
-use crate::error::{MembersError, StartError};
+use crate::error::{MembersError, StartError, Unavailable};
 use crate::event::Event;
 use crate::proposal::ProposeOptions;
 
@@ -112,7 +112,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
 
     fn stop_with(&mut self, reason: StopReason) {
         self.engine
-            .stop(crate::Unavailable::Stopped, reason == StopReason::Removed)
+            .stop(Unavailable::Stopped, reason == StopReason::Removed)
             .wake_all();
         self.stopped = Some(reason);
     }

@@ -268,7 +268,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
         ended(sent),
         Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
-    assert_eq!(ended(unsent), Err(ProposeError::NoLeader));
+    assert_eq!(ended(unsent), Err(Unavailable::NoLeader.into()));
     follower.commit();
     follower.forwarded(["a"]);
     assert_eq!(follower.engine.open(), 0);
@@ -320,10 +320,7 @@ fn snapshot_of_a_later_term_resends_commands_after_it() {
 fn stop_fails_sent_proposals_as_unknown_immediately() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
-    follower
-        .engine
-        .stop(crate::Unavailable::Stopped, false)
-        .wake_all();
+    follower.engine.stop(Unavailable::Stopped, false).wake_all();
     assert_eq!(
         ended(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
@@ -339,7 +336,7 @@ fn permanent_rejection_also_fails_later_commands() {
     assert!(!first.is_ready());
     assert_eq!(
         [second, third].map(ended),
-        [const { Err(ProposeError::DiskFull) }; 2]
+        [const { Err(ProposeError::Unavailable(Unavailable::DiskFull)) }; 2]
     );
 }
 
@@ -348,7 +345,7 @@ fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
     let _fit = [(); 15].map(|()| follower.propose("a"));
     let rejected = follower.propose("b");
-    assert_eq!(ended(rejected), Err(ProposeError::Busy));
+    assert_eq!(ended(rejected), Err(Unavailable::Busy.into()));
     let [first, ..] = follower.forwarded(["a"; 15]);
     follower.append(&[&first], 1);
     let _fits = follower.propose("c");

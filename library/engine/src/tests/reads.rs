@@ -29,7 +29,7 @@ fn p40_read_times_out_if_entries_never_arrive() {
     let index = cluster.nodes[leader].raft().committed();
     assert_eq!(
         cluster.read(follower).err(),
-        Some(ReadError::NotReached { index })
+        Some(Unavailable::NotReached(index).into())
     );
     cluster.heal();
     assert_eq!(cluster.read(follower).unwrap().commands, ["x"]);

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, TICK, TIMEOUT};
 use super::*;
-use crate::error::TransferError;
+use crate::error::{TransferError, Unavailable};
 use crate::proposal::ProposeOptions;
 
 fn with_timeout(time: Duration) -> ProposeOptions {
@@ -89,7 +89,7 @@ fn proposals_respect_their_timeouts() {
     cluster.until(|cluster| cluster.nodes[old].raft().leader().is_none());
     let patient = cluster.nodes[old].propose_with("patient", with_timeout(4 * TIMEOUT));
     let error = time_out(&mut cluster, "parked", 60 * TICK);
-    assert_eq!(error, ProposeError::NoLeader);
+    assert_eq!(error, Unavailable::NoLeader.into());
     cluster.pass(2 * TIMEOUT);
     assert!(!patient.is_ready());
     cluster.heal();
@@ -103,8 +103,11 @@ fn proposal_waits_for_leader_until_timeout() {
     cluster.nodes[follower].stop();
     cluster.nodes[3 - old - follower].stop();
     cluster.until(|cluster| cluster.nodes[old].raft().leader().is_none());
-    assert_eq!(cluster.propose(old, "lost"), Err(ProposeError::NoLeader));
-    assert_eq!(cluster.read(old).err(), Some(ReadError::NoLeader));
+    assert_eq!(
+        cluster.propose(old, "lost"),
+        Err(Unavailable::NoLeader.into())
+    );
+    assert_eq!(cluster.read(old).err(), Some(Unavailable::NoLeader.into()));
     let waiting = cluster.nodes[old].propose("found");
     cluster.restart(follower).unwrap();
     assert_eq!(cluster.wait(waiting), Ok(1));

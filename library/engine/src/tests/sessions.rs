@@ -90,7 +90,7 @@ fn p56_commands_apply_once_across_failovers() {
             for (node, slot) in attempts.iter_mut().enumerate() {
                 if let Some(Err(error)) = slot.take_if(|it| it.is_ready()).map(Pending::wait) {
                     assert!(
-                        error.is_unknown() || error == ProposeError::NoLeader,
+                        error.is_unknown() || error == Unavailable::NoLeader.into(),
                         "{error}"
                     );
                     *slot = Some(attempt(cluster, node));

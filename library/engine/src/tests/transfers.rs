@@ -4,7 +4,7 @@ use littleraft_core::Change;
 
 use super::cluster::{Cluster, ELECTION, id, voter};
 use super::*;
-use crate::error::TransferError;
+use crate::error::{TransferError, Unavailable};
 
 #[test]
 fn follower_forwards_a_transfer_to_its_leader() {
@@ -32,7 +32,7 @@ fn transfer_on_a_follower_fails_without_a_reachable_leader() {
     );
     assert_eq!(
         cluster.transfer(follower, None),
-        Err(TransferError::NoLeader)
+        Err(Unavailable::NoLeader.into())
     );
     assert_eq!(cluster.leader(), leader);
 }

@@ -42,7 +42,7 @@ impl<M: RawStateMachine> Driver<M> {
         let thread = thread::Builder::new().name("raft".into());
         thread
             .spawn(move || receiver.recv().map(Self::run))
-            .map_err(|error| StartError::Thread(error.into()))?;
+            .map_err(|error| StartError::io("cannot spawn a thread", error))?;
 
         let (mut cluster, rules) = (settings.transport()?, settings.rules());
         settings.cluster = None;
@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Driver<M> {
         Arc::get_mut(&mut cluster)
             .expect("transport should not be shared before it starts")
             .start(inbox)
-            .map_err(|error| StartError::Cluster(error.into()))?;
+            .map_err(|error| StartError::io("cannot start the transport", error))?;
         let node = Node::new(
             settings.node_settings(),
             settings.plan_repairs(),

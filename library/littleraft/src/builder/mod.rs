@@ -27,7 +27,7 @@ use littleraft_wal::{Disk, RealDisk};
 
 use self::driver::Driver;
 use crate::cancel::Cancellation;
-use crate::members::{MemberRules, to_members};
+use crate::members::{MemberRules, bad_address, to_members};
 use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
@@ -387,7 +387,8 @@ impl<M: RawStateMachine> Builder<M> {
         M: DurableStateMachine,
     {
         if !self.has_data_dir() {
-            return Err(StartError::NoDataDir);
+            let text = "a durable state machine needs a directory; set `data_dir`";
+            return Err(StartError::Config(text.into()));
         }
         self.launch(move |dir| {
             RealDisk.create_dir(dir).map_err(|error| {
@@ -421,7 +422,8 @@ impl<M: RawStateMachine> Builder<M> {
     fn check(&mut self) -> Result<(), StartError> {
         let (id, rules, bootstraps) = (self.id, self.rules(), self.mode == Mode::Bootstrap);
         if !bootstraps && !self.members.iter().any(|member| member.id == id) {
-            let address = self.address.clone().ok_or(StartError::NoAddress { id })?;
+            let text = format!("replica {id} has no address; set its host:port with `address`");
+            let address = self.address.clone().ok_or(StartError::Config(text))?;
             self.members.push(Member::voter(id, address));
         }
         rules.check(id, &mut self.members)?;
@@ -430,9 +432,9 @@ impl<M: RawStateMachine> Builder<M> {
         }
         let address = self.own_address();
         if !(rules.is_usable(&address) || bootstraps && self.address.is_none()) {
-            return Err(StartError::BadAddress { id, address });
+            return Err(bad_address(id, &address));
         }
-        self.timing.check().map_err(StartError::Config)
+        Ok(self.timing.check()?)
     }
 
     fn rules(&self) -> MemberRules {
@@ -458,7 +460,9 @@ impl<M: RawStateMachine> Builder<M> {
                 self.tls.clone(),
             ))),
             #[cfg(not(feature = "net"))]
-            None => Err(StartError::FeatureDisabled("cluster (feature `net`)")),
+            None => Err(StartError::Config(
+                "this build has no transport; enable the feature `net`, or set `cluster`".into(),
+            )),
         }
     }
 

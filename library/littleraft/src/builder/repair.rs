@@ -13,7 +13,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// moves all its data aside, calls the factory again and catches up from the other members. Its
     /// [`Replica`](crate::Replica) handles stay valid. [`Status::repair`](crate::status::Status::repair)
     /// shows the cause. Requests that were pending fail, and new ones wait until their timeout,
-    /// after which they fail with [`Repairing`](crate::error::ProposeError::Repairing).
+    /// after which they fail with [`Repairing`](crate::error::Unavailable::Repairing).
     ///
     /// A repair requires a majority of the other members. Without one, the replica keeps its data
     /// and waits indefinitely, and [`Repair::waiting`](crate::status::Repair::waiting) shows the

@@ -174,8 +174,7 @@ impl<M: RawStateMachine> Node<M> {
         }
         self.status
             .set_joining(joiner.cluster(), joiner.expected_members(), &error);
-        let (cause, rejected) = (self.status.unavailable(), self.status.get().rejected);
-        self.requests.expire(now, cause, rejected.as_ref());
+        self.requests.expire(now, self.status.unavailable());
         self.state = State::Joining(joining);
         Ok(Step::Waiting(error))
     }

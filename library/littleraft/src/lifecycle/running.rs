@@ -141,8 +141,10 @@ impl<M: RawStateMachine> Running<M> {
     pub(crate) fn stop(mut self) {
         let cause = self.status.unavailable();
         let is_removed = self.status.stop_reason() == Some(StopReason::Removed);
-        self.engine.stop(cause, is_removed).wake_all();
-        self.scheduler.drain().for_each(|input| cause.reject(input));
+        self.engine.stop(cause.clone(), is_removed).wake_all();
+        for input in self.scheduler.drain() {
+            input.reject(cause.clone());
+        }
     }
 
     fn handle(&mut self, now: Now, input: NodeInput<M>) {

@@ -122,10 +122,8 @@ impl Repairer {
             match bytes.map(|bytes| MemberFile::parse(&bytes)) {
                 Ok(Some(file)) => return Ok(Some(file)),
                 Err(source) if self.exists(&path) => {
-                    outcome = Err(StartError::UnreadableMemberFile {
-                        path,
-                        source: source.into(),
-                    });
+                    let context = format!("cannot read the member file {}", path.display());
+                    outcome = Err(StartError::io(context, source));
                 }
                 _ => {}
             }

@@ -20,8 +20,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use littleraft_core::ReplicaId;
-use littleraft_engine::error::StartError;
+use littleraft_engine::error::{StartError, StopReason};
 use littleraft_wal::{Disk, RealDisk};
 
 pub use self::error::RepairError;
@@ -75,15 +74,14 @@ impl Repairer {
     pub fn check_directory(&self) -> Result<(), StartError> {
         self.member_file()?;
         if let Some((index, marker)) = self.read_marker(DIVERGED) {
-            return Err(StartError::Diverged { index, marker });
+            let reason = StopReason::Diverged { index };
+            return Err(StartError::Blocked { reason, marker });
         }
         let Some((peer, marker)) = self.read_marker(DUPLICATE) else {
             return Ok(());
         };
-        Err(StartError::ClusterConflict {
-            peer: ReplicaId(peer),
-            marker,
-        })
+        let reason = StopReason::ClusterConflict { peer: peer.into() };
+        Err(StartError::Blocked { reason, marker })
     }
 
     /// Returns the number in a marker file, which is only used in messages, and the file's path.

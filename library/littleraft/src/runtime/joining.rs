@@ -25,7 +25,7 @@ impl<M: RawStateMachine> Runtime<M> {
         for work in self.apply.drain() {
             self.guard(|| match (work, node.machine()) {
                 (ApplyWork::Read(task), Some(machine)) => task.run(machine, 0),
-                (work, _) => self.status.unavailable().discard(work),
+                (work, _) => work.discard(self.status.unavailable()),
             });
         }
         let timeout = Duration::from_nanos(deadline.saturating_sub(clock::monotonic()));

@@ -38,10 +38,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use littleraft_core::MemberId;
-use littleraft_engine::error::{ReadError, StartError, StopReason};
+use littleraft_engine::error::{Unavailable, ReadError, StartError, StopReason, };
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Unavailable, Workers};
+use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Workers};
 
 use crate::lifecycle::NodeInput;
 use crate::repair::MemberFileWriter;
@@ -175,14 +175,14 @@ impl<M: RawStateMachine> Runtime<M> {
         if let Err((NodeInput::Engine(input), cause)) =
             self.enqueue(&self.inbox, input.into(), bytes)
         {
-            cause.reject(input);
+            input.reject(cause);
         }
     }
 
     /// Queues a user's work for the apply thread, or rejects it likewise.
     pub(crate) fn apply_work(&self, work: ApplyWork<M>) {
         if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
-            cause.discard(work);
+            work.discard(cause);
         }
     }
 

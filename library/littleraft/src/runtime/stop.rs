@@ -43,7 +43,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self.guard(|| {
             for input in self.inbox.drain() {
                 if let NodeInput::Engine(input) = input {
-                    self.status.unavailable().reject(input);
+                    input.reject(self.status.unavailable());
                 }
             }
         });
@@ -83,7 +83,9 @@ impl<M: RawStateMachine> Runtime<M> {
     /// Fails work that the apply thread will not run.
     pub(super) fn discard(&self, works: VecDeque<ApplyWork<M>>) {
         let cause = self.status.unavailable();
-        works.into_iter().for_each(|work| cause.discard(work));
+        for work in works {
+            work.discard(cause.clone());
+        }
     }
 
     /// Cancels all work, and joins the worker threads.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use littleraft_core::{Input, SnapshotMeta};
-use littleraft_engine::error::{StopReason, StorageError};
+use littleraft_engine::error::{StopReason, StorageError, Unavailable};
 use littleraft_engine::event::Event;
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::storage::{self, SnapshotFiles};
 use littleraft_engine::{
     APPLY_SLICE, Applier, ApplyOutcome, ApplyWork, EngineInput, FullSnapshot, LogWriter,
-    SnapshotJob, Unavailable,
+    SnapshotJob,
 };
 
 use super::pause::ApplyPause;
@@ -130,7 +130,7 @@ fn apply_all<M: RawStateMachine>(
             let Some(work) = works.pop_front() else { break };
             let (is_read, started_at) = (matches!(work, ApplyWork::Read(_)), coarse_uptime());
             if is_read && read_budget.is_zero() && !runtime.apply.is_empty() {
-                Unavailable::Busy.discard(work);
+                work.discard(Unavailable::Busy);
                 continue;
             }
             let slice_end = started_at + APPLY_SLICE;

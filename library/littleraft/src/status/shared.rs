@@ -8,11 +8,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use littleraft_core::{Member, ReplicaId, State, Timing};
 use littleraft_engine::context::from_unix_nanos;
-use littleraft_engine::error::{JoinError, JoinRejection, Rejected, StopReason};
+use littleraft_engine::error::{Unavailable, JoinError, JoinRejection, Rejected, StopReason, };
 use littleraft_engine::event::{Event, Observer, Repair};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, Corruption, Engine, Unavailable};
+use littleraft_engine::{Applier, Corruption, Engine, };
 
 use super::connections::Connections;
 use super::latency::LatencyTracker;
@@ -306,9 +306,11 @@ impl SharedStatus {
     /// Returns why a queue is closed. A stop is final, so if the replica has not stopped, the cause
     /// was a repair, even if that has ended in the meantime.
     pub fn unavailable(&self) -> Unavailable {
-        match self.lock().phase {
-            Phase::Stopped(_) => Unavailable::Stopped,
-            Phase::Opening => Unavailable::Joining,
+        let inner = self.lock();
+        match (&inner.phase, &inner.status.rejected) {
+            (Phase::Stopped(_), _) => Unavailable::Stopped,
+            (Phase::Opening, Some(rejected)) => Unavailable::Rejected(rejected.clone()),
+            (Phase::Opening, None) => Unavailable::NoLeader,
             _ => Unavailable::Repairing,
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use littleraft::cluster::{MemberChange, MemoryCluster, Role, Witness};
-use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason};
+use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::{Builder, Replica};
@@ -363,7 +363,8 @@ pub fn read<M: RawStateMachine, T: Send + 'static>(replica: &Replica<M>, read: f
         match outcome(replica.read(read)) {
             Ok(value) => return value,
             Err(error) => {
-                let is_possible = error != ReadError::Stopped && started_at.elapsed() < TIMEOUT;
+                let is_possible =
+                    error != Unavailable::Stopped.into() && started_at.elapsed() < TIMEOUT;
                 assert!(is_possible, "{error}: {:?}", replica.status());
             }
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use littleraft::Builder;
-use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError};
+use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError, Unavailable};
 use littleraft::request::ProposeOptions;
 
 use crate::common::hosts::{
@@ -106,7 +106,10 @@ fn rejected_replica_reports_peer_and_reason() {
     until("the reason in the errors", || {
         let proposed = outcome(fourth.propose("x".into())).unwrap_err();
         match (proposed, outcome(fourth.read(|_| ())).unwrap_err()) {
-            (ProposeError::Rejected(rejected), ReadError::Rejected(_)) => rejected
+            (
+                ProposeError::Unavailable(Unavailable::Rejected(rejected)),
+                ReadError::Unavailable(Unavailable::Rejected(_)),
+            ) => rejected
                 .reason
                 .contains("start it with `join`")
                 .then_some(()),

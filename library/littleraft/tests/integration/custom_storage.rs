@@ -97,13 +97,16 @@ fn inconsistent_storage_is_rejected_with_field_name() {
     ];
     for (wrong, change) in cases {
         match start(&storage, change) {
-            Err(StartError::InconsistentStorage { part, .. }) => assert_eq!(part, wrong),
+            Err(StartError::Storage(StorageError::Fatal(text))) => {
+                let expected = format!("the storage is inconsistent: `{wrong}` ");
+                assert!(text.starts_with(&expected), "{text}");
+            }
             other => panic!("{wrong}: {other:?}"),
         }
     }
     let other = start(&storage, |opened| opened.identity.replica = 2.into());
     assert!(
-        matches!(other, Err(StartError::OtherReplica { .. })),
+        matches!(&other, Err(StartError::Config(text)) if text.contains("belongs to replica")),
         "{other:?}"
     );
     let replica = start(&storage, |_| {}).expect("failed starts should not change the storage");

@@ -337,7 +337,10 @@ fn directory_or_port_in_use_is_reported() {
         .start(Journal::default)
         .and_then(await_start);
     let error = again.expect_err("port should be in use");
-    assert!(matches!(error, StartError::Cluster(_)), "{error}");
+    assert!(
+        matches!(&error, StartError::Io { context, .. } if context .contains("transport")),
+        "{error}"
+    );
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
     assert_eq!(

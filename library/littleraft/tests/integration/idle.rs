@@ -2,9 +2,7 @@
 
 use littleraft::Replica;
 use littleraft::cluster::MemberChange;
-use littleraft::error::{
-    JoinError, JoinRejection, MembersError, ProposeError, ReadError, StartError, TransferError,
-};
+use littleraft::error::{JoinError, JoinRejection, MembersError, StartError, Unavailable};
 use littleraft::request::ProposeOptions;
 use littleraft::testing::Partition;
 use littleraft_core::join::JoinOutcome;
@@ -32,16 +30,19 @@ fn request_on_an_idle_replica_times_out_with_a_reason() {
     let hosts = Hosts::new();
     let replica = hosts.start(with_short_timeout(hosts.idle(1)));
     let proposed = outcome(replica.propose("a".into()));
-    assert_eq!(proposed, Err(ProposeError::NoLeader));
-    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::NoLeader));
+    assert_eq!(proposed, Err(Unavailable::NoLeader.into()));
+    assert_eq!(
+        outcome(replica.read(|_| ())),
+        Err(Unavailable::NoLeader.into())
+    );
     let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
     assert_eq!(
         outcome(replica.change_members(change)),
-        Err(MembersError::NoLeader)
+        Err(Unavailable::NoLeader.into())
     );
     assert_eq!(
         outcome(replica.transfer_leadership(None)),
-        Err(TransferError::NoLeader)
+        Err(Unavailable::NoLeader.into())
     );
     assert_eq!(replica.status().joining, Some(JoinError::Idle));
     assert_eq!(outcome(replica.stop()), Ok(()));
@@ -68,7 +69,10 @@ fn wrong_initial_members_can_be_corrected() {
     let hosts = Hosts::new();
     let [first, second] = [1, 2].map(|id| hosts.start(hosts.idle(id)));
     let error = outcome(second.initialize(hosts.members(1))).unwrap_err();
-    assert!(matches!(error, StartError::NotAMember { .. }), "{error}");
+    assert!(
+        matches!(&error, StartError::Config(text) if text.contains("not among the members")),
+        "{error}"
+    );
     drop(second.initialize(hosts.members(3)));
     await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
     outcome(second.initialize(hosts.members(2))).unwrap();
@@ -196,7 +200,10 @@ fn idle_replica_is_added_with_metadata_and_another_spelling_of_its_address() {
 
     let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
     let error = outcome(first.change_members(change)).unwrap_err();
-    assert!(matches!(error, MembersError::TooLarge { .. }), "{error}");
+    assert!(
+        matches!(&error, MembersError::Invalid(text) if text.contains("too large")),
+        "{error}"
+    );
 }
 
 /// The cluster's log starts after an import, so each added replica receives a snapshot.

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
 use littleraft::cluster::MemoryCluster;
-use littleraft::error::{ProposeError, StopReason};
+use littleraft::error::{ProposeError, StopReason, Unavailable};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -137,7 +137,7 @@ fn failed_command_is_retried_without_repeating_others() {
     assert_eq!(paused(&replica).kind, ErrorKind::Other);
     assert_eq!(
         outcome(replica.propose("more".into())),
-        Err(ProposeError::ApplyPaused)
+        Err(Unavailable::ApplyPaused.into())
     );
 
     host.fault.clear();

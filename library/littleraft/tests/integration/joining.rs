@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use littleraft::cluster::MemberChange;
-use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError, StartError};
+use littleraft::error::{JoinError, JoinRejection, StartError, Unavailable};
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{
@@ -102,7 +102,10 @@ fn joiner_learns_the_id_that_is_listed_at_its_address() {
     await_voters(&joiner);
     stop([joiner]);
     let error = hosts.try_start(hosts.joining(2, 1)).unwrap_err();
-    assert!(matches!(error, StartError::OtherReplica { .. }), "{error}");
+    assert!(
+        matches!(&error, StartError::Config(text) if text.contains("belongs to replica")),
+        "{error}"
+    );
     assert_eq!(outcome(start().propose("a".into())), Ok(1));
 }
 
@@ -134,8 +137,8 @@ fn stop_interrupts_a_join_and_rejects_queued_requests() {
     let second = hosts.start(hosts.joining(2, 1));
     let (proposed, read) = (second.propose("a".into()), second.read(|_| ()));
     assert_eq!(outcome(second.stop()), Ok(()));
-    assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
-    assert_eq!(outcome(read), Err(ReadError::Stopped));
+    assert_eq!(outcome(proposed), Err(Unavailable::Stopped.into()));
+    assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
     let started = outcome(second.started());
     assert!(
         matches!(started, Err(StartError::Stopped(_))),
@@ -150,7 +153,7 @@ fn start_reports_a_port_in_use_before_joining() {
     let joiner = hosts.joining(2, 1).address(taken.local_addr().unwrap());
     let started = joiner.start(Journal::default);
     assert!(
-        matches!(started, Err(StartError::Cluster(_))),
+        matches!(&started, Err(StartError::Io { context, .. }) if context .contains("transport")),
         "{started:?}"
     );
 }

@@ -8,9 +8,7 @@ use std::time::Duration;
 use std::{fs, mem};
 
 use littleraft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId};
-use littleraft::error::{
-    MembersError, ProposeError, ReadError, StartError, StopReason, StorageError,
-};
+use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -437,19 +435,22 @@ fn requests_time_out_during_a_blocked_repair() {
     );
     assert_eq!(
         outcome(replica.propose("x".into())),
-        Err(ProposeError::Repairing)
+        Err(Unavailable::Repairing.into())
     );
-    assert_eq!(outcome(replica.read(|_| ())), Err(ReadError::Repairing));
+    assert_eq!(
+        outcome(replica.read(|_| ())),
+        Err(Unavailable::Repairing.into())
+    );
     assert_eq!(
         outcome(replica.read_stale(|_| ())).err(),
-        Some(ReadError::Repairing)
+        Some(Unavailable::Repairing.into())
     );
     assert_eq!(
         outcome(replica.export_entries(1, 1)),
-        Err(ReadError::Repairing)
+        Err(Unavailable::Repairing.into())
     );
     let change = replica.change_members(MemberChange::new().remove(1).timeout(SHORT_TIMEOUT));
-    assert_eq!(outcome(change), Err(MembersError::Repairing));
+    assert_eq!(outcome(change), Err(Unavailable::Repairing.into()));
 }
 
 #[test]
@@ -475,7 +476,7 @@ fn stop_interrupts_a_repair_and_releases_the_directory() {
     assert_eq!(three.third().status().stopped, Some(reason));
     assert_eq!(
         outcome(three.third().propose("x".into())),
-        Err(ProposeError::Stopped)
+        Err(Unavailable::Stopped.into())
     );
     assert!(three.dir.0.join("3/state/tally").exists());
     stop([three.start(3).expect("replica should restart")]);
@@ -570,7 +571,10 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
         .storage(MemoryStorage::new())
         .start_durable(|dir| Tally::open(dir, &Arc::default()))
         .and_then(await_start);
-    assert!(matches!(started, Err(StartError::NoDataDir)), "{started:?}");
+    assert!(
+        matches!(&started, Err(StartError::Config(text)) if text.contains("set `data_dir`")),
+        "{started:?}"
+    );
     assert!(!Path::new("little-raft-77").exists());
 }
 
@@ -594,7 +598,13 @@ fn diverged_replica_stops_until_it_is_wiped() {
     three.probe.has_no_digest.store(true, Ordering::SeqCst);
     let started = three.start(3);
     assert!(
-        matches!(started, Err(StartError::Diverged { .. })),
+        matches!(
+            started,
+            Err(StartError::Blocked {
+                reason: StopReason::Diverged { .. },
+                ..
+            })
+        ),
         "{started:?}"
     );
 

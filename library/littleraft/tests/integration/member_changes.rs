@@ -133,20 +133,18 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
     let version = replica.status().members_version;
-    let bad_address = |address: &str| {
-        let address = address.into();
-        MembersError::BadAddress { address }
-    };
+    let invalid = |text: &str| MembersError::Invalid(text.into());
+    let empty = invalid("the membership change is empty; specify at least one change");
+    let zero_id =
+        invalid("0 is not a valid replica id; use a positive id that has never been used");
+    let bad_address = |address| invalid(&format!("the address {address:?} is not a host:port"));
     let rejected = [
-        (MemberChange::new(), MembersError::Empty),
+        (MemberChange::new(), empty),
         (
             MemberChange::new().add_learner(0, "localhost:7001"),
-            MembersError::ZeroId,
+            zero_id.clone(),
         ),
-        (
-            MemberChange::new().replace(1, 0, "localhost:7001"),
-            MembersError::ZeroId,
-        ),
+        (MemberChange::new().replace(1, 0, "localhost:7001"), zero_id),
         (
             MemberChange::new().add(2, "localhost"),
             bad_address("localhost"),

@@ -25,7 +25,7 @@ fn unreadable_member_file_is_not_treated_as_missing() {
     fs::create_dir_all(hosts.member_file(1)).unwrap();
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
     assert!(
-        matches!(error, StartError::UnreadableMemberFile { .. }),
+        matches!(&error, StartError::Io { context, .. } if context.contains("member file")),
         "{error}"
     );
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::cluster::{MemberChange, ReplicaId, Role};
-use littleraft::error::{ProposeError, StopReason};
+use littleraft::error::{ProposeError, StopReason, Unavailable};
 use littleraft::status::State;
 
 use crate::common::{
@@ -118,7 +118,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
         let command = format!("command {number}");
         match outcome(replica.propose(command.clone().into())) {
             Ok(_) => acknowledged.push(command),
-            Err(ProposeError::Unknown(_) | ProposeError::NoLeader) => {}
+            Err(ProposeError::Unknown(_) | ProposeError::Unavailable(Unavailable::NoLeader)) => {}
             Err(error) => panic!("{error}"),
         }
     }
@@ -141,7 +141,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
     assert!(!reason.is_failure());
     assert_eq!(
         outcome(cluster.at(leader).propose("x".into())),
-        Err(ProposeError::Stopped)
+        Err(Unavailable::Stopped.into())
     );
     let other = if leader == 1 { 2 } else { 1 };
     // A proposal that is forwarded to the old leader while it stops has an unknown outcome.

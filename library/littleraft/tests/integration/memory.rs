@@ -97,7 +97,7 @@ fn transfer_without_target_picks_another_voter() {
     let to_itself = cluster.at(leader).transfer_leadership(Some(leader.into()));
     assert_eq!(outcome(to_itself), Ok(ReplicaId(leader)));
     let next = outcome(cluster.at(leader).transfer_leadership(None));
-    assert!(next.is_ok_and(|next| next.0 != leader), "{next:?}");
+    assert!(matches!(next, Ok(next) if next.0 != leader), "{next:?}");
 }
 
 #[test]
@@ -105,7 +105,10 @@ fn transfer_without_other_voters_fails() {
     let cluster = TestCluster::new(1);
     cluster.leader();
     let error = outcome(cluster.at(1).transfer_leadership(None));
-    assert_eq!(error, Err(TransferError::NoOtherCandidate));
+    assert!(
+        matches!(&error, Err(TransferError::Invalid(text)) if text.contains("no other replica")),
+        "{error:?}"
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use littleraft::cluster::MemoryCluster;
-use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
 use littleraft::storage::MemoryStorage;
@@ -50,7 +50,7 @@ fn command_without_leader_times_out() {
             .at(leader)
             .propose_with("none".into(), timeout(soon)),
     );
-    assert_eq!(none, Err(ProposeError::NoLeader));
+    assert_eq!(none, Err(Unavailable::NoLeader.into()));
 }
 
 #[test]
@@ -65,6 +65,6 @@ fn stop_completes_all_pending_operations() {
     let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("replica should stop cleanly");
-    assert_eq!(outcome(proposed), Err(ProposeError::Stopped));
+    assert_eq!(outcome(proposed), Err(Unavailable::Stopped.into()));
     outcome(never).expect_err("waiting for a status should fail after the stop");
 }

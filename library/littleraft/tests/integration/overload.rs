@@ -8,7 +8,9 @@ use std::{io, thread};
 
 use littleraft::cluster::MemoryCluster;
 use littleraft::config::Timing;
-use littleraft::error::{ProposeError, ReadError, StartError, StopReason, UnknownCause};
+use littleraft::error::{
+    ProposeError, ReadError, StartError, StopReason, Unavailable, UnknownCause,
+};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
     Snapshot,
@@ -140,7 +142,7 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
         let proposal = replica.propose(Bytes::new());
         let outcome = proposal.wait_timeout(Duration::from_millis(50)).ok();
         outcome
-            .filter(|result| *result == Err(ProposeError::Busy))
+            .filter(|result| *result == Err(Unavailable::Busy.into()))
             .map(drop)
     });
 
@@ -156,7 +158,10 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
     let last = backlog.pop().expect("backlog should not be empty").wait();
     let error = last.expect_err("last proposal should not be applied");
     let unknown = ProposeError::Unknown(UnknownCause::Stopped);
-    assert!([unknown, ProposeError::Busy].contains(&error), "{error}");
+    assert!(
+        [unknown, Unavailable::Busy.into()].contains(&error),
+        "{error}"
+    );
 }
 
 #[test]
@@ -210,7 +215,7 @@ fn stop_cancels_saving_a_snapshot() {
         machine.is_writing_snapshot.load(SeqCst).then_some(())
     });
     assert_eq!(outcome(replica.stop()), Ok(()));
-    assert_eq!(outcome(snapshot), Err(ReadError::Stopped));
+    assert_eq!(outcome(snapshot), Err(Unavailable::Stopped.into()));
 }
 
 #[test]
@@ -289,7 +294,7 @@ fn unrealistically_short_timeouts_are_rejected() {
         assert!(error.to_string().contains("at least 10ms"), "{error}");
         let builder = builder(&MemoryCluster::new(), 1, 1).timing(timing);
         let started = builder.start(Slow::default);
-        assert!(matches!(started, Err(StartError::Config(_))));
+        assert!(matches!(&started, Err(StartError::Config(text)) if text.contains("heartbeat")));
     }
     assert_eq!(cluster.at(1).status().timing, timing());
 }

@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use littleraft::error::ReadError;
+use littleraft::error::{ReadError, Unavailable};
 
 use crate::common::{TestCluster, check_without_stall, outcome, until};
 
@@ -55,7 +55,7 @@ fn read_at_twice_the_capacity() -> Result<(), String> {
     for read in reads {
         match outcome(read) {
             Ok(time) => used += time,
-            Err(ReadError::Busy) => {}
+            Err(ReadError::Unavailable(Unavailable::Busy)) => {}
             Err(error) => return Err(format!("a read failed: {error}")),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use littleraft::Builder;
 use littleraft::config::Timing;
-use littleraft::error::{ProposeError, ReadError, UnknownCause};
+use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
 use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, until};
@@ -28,7 +28,7 @@ fn read_at_least_sees_write_on_any_replica() {
     }
     let index = test_cluster.at(leader).status().last_index + 1_000;
     let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
-    assert_eq!(error, Err(ReadError::NotReached { index }));
+    assert_eq!(error, Err(Unavailable::NotReached(index).into()));
 }
 
 #[test]
@@ -45,7 +45,8 @@ fn any_replica_can_query_the_leader() {
     }
     let (bytes, max_bytes) = ((16 << 10) + 1, 16 << 10);
     let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
-    assert_eq!(too_long, Err(ReadError::TooLarge { bytes, max_bytes }));
+    let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
+    assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
 
     test_cluster.kill(leader);
     // The query is first sent to the failed leader.
@@ -146,7 +147,7 @@ fn read_after_blocked_command_times_out() {
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
     let read = outcome(test_cluster.at(1).read(|journal| journal.commands.len()));
-    assert_eq!(read, Err(ReadError::MachineBusy));
+    assert_eq!(read, Err(Unavailable::MachineBusy.into()));
     assert_eq!(
         outcome(stuck),
         Err(ProposeError::Unknown(UnknownCause::Timeout))

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use littleraft::cluster::MemberChange;
 use littleraft::error::{
-    JoinError, JoinRejection, ProposeError, ReadError, StartError, StopReason, StorageError,
+    JoinError, JoinRejection, ReadError, StartError, StopReason, StorageError, Unavailable,
 };
 use littleraft::internal::{MemberFileWriter, Repairer};
 use littleraft::{Builder, Replica};
@@ -233,7 +233,7 @@ fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
     hosts.corrupt_log(1);
     let exported = outcome(first.export_entries(1, usize::MAX));
     assert!(
-        matches!(exported, Err(ReadError::Storage(_))),
+        matches!(&exported, Err(ReadError::Failed(text)) if text.contains("cannot read the log")),
         "{exported:?}"
     );
     hosts.await_report(1, "found corruption in old data");
@@ -330,10 +330,16 @@ fn replica_that_waits_at_startup_times_out_requests_and_can_be_stopped() {
     hosts.await_report(3, reason);
     assert_eq!(
         outcome(third.propose("x".into())),
-        Err(ProposeError::Repairing)
+        Err(Unavailable::Repairing.into())
     );
-    assert_eq!(outcome(third.read(|_| ())), Err(ReadError::Repairing));
-    assert_eq!(outcome(third.read_stale(|_| ())), Err(ReadError::Repairing));
+    assert_eq!(
+        outcome(third.read(|_| ())),
+        Err(Unavailable::Repairing.into())
+    );
+    assert_eq!(
+        outcome(third.read_stale(|_| ())),
+        Err(Unavailable::Repairing.into())
+    );
 
     let stopped = outcome(third.stop());
     assert!(

@@ -49,7 +49,7 @@ fn undecodable_command_is_rejected() {
         .start(|| List(Vec::new()))
         .unwrap();
     match outcome(replica.propose(Post::default())) {
-        Err(ProposeError::InvalidCommand(cause)) => assert!(cause.contains("tags"), "{cause}"),
+        Err(ProposeError::Invalid(cause)) => assert!(cause.contains("tags"), "{cause}"),
         other => panic!("{other:?}"),
     }
     let tags = vec!["raft".into()];
@@ -146,7 +146,7 @@ fn failed_snapshot_keeps_the_log() {
         let replica = start();
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
         match outcome(replica.take_snapshot()) {
-            Err(ReadError::Snapshot(cause)) => assert!(cause.contains(expected), "{cause}"),
+            Err(ReadError::Failed(cause)) => assert!(cause.contains(expected), "{cause}"),
             other => panic!("{defect:?}: {other:?}"),
         }
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));

@@ -117,13 +117,17 @@ fn sessions_require_a_response_encoding() {
         .start(|| Mute)
         .expect("replica should start");
     let rejected = outcome(replica.register_session());
-    assert_eq!(rejected, Err(ProposeError::NoSessions));
+    assert!(
+        matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
+    );
     let request_id = RequestId {
         session: 1,
         number: 1,
         settled: 1,
     };
     let rejected = response(replica.propose_with("x".into(), under(request_id)));
-    assert_eq!(rejected, Err(ProposeError::NoSessions));
+    assert!(
+        matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
+    );
     outcome(replica.propose("x".into())).expect("proposal should succeed");
 }

@@ -63,7 +63,13 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     assert_eq!(commands(&second), [FIRST]);
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
     assert!(
-        matches!(error, StartError::ClusterConflict { .. }),
+        matches!(
+            error,
+            StartError::Blocked {
+                reason: StopReason::ClusterConflict { .. },
+                ..
+            }
+        ),
         "{error}"
     );
     hosts.assert_data_is_kept(1);

@@ -9,7 +9,7 @@ use std::{io, thread};
 
 use littleraft::cluster::{Inbox, Message, ReplicaId};
 use littleraft::config::Timing;
-use littleraft::error::{ProposeError, ReadError, StopReason, UnknownCause};
+use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
 use littleraft::storage::MemoryStorage;
@@ -88,15 +88,15 @@ fn panicking_command_stops_replica_and_fails_requests() {
     assert_eq!(reason, StopReason::Command { index, text });
     assert_eq!(
         outcome(test_cluster.at(1).propose("late".into())),
-        Err(ProposeError::Stopped)
+        Err(Unavailable::Stopped.into())
     );
     assert_eq!(
         outcome(test_cluster.at(1).read(|_| ())),
-        Err(ReadError::Stopped)
+        Err(Unavailable::Stopped.into())
     );
     assert_eq!(
         outcome(test_cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
-        Err(ReadError::Stopped)
+        Err(Unavailable::Stopped.into())
     );
 }
 
@@ -175,7 +175,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
         }
         assert!(reads.len() < 200_000, "the read queue is unbounded");
     };
-    assert!(matches!(outcome(rejected), Err(ReadError::Busy)));
+    assert_eq!(outcome(rejected).err(), Some(Unavailable::Busy.into()));
 
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(outcome(holds_up), Ok(1));
@@ -249,7 +249,7 @@ fn partitioned_leader_limits_uncommitted_bytes() {
         .at(leader)
         .propose(vec![b'x'; max_bytes].into());
     let rejected = outcome(test_cluster.at(leader).propose("one more".into()));
-    assert_eq!(rejected, Err(ProposeError::Busy));
+    assert_eq!(rejected, Err(Unavailable::Busy.into()));
 }
 
 #[test]
@@ -273,8 +273,8 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
         outcome(in_the_log),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    assert_eq!(outcome(parked), Err(ProposeError::Stopped));
-    assert_eq!(outcome(read), Err(ReadError::Stopped));
+    assert_eq!(outcome(parked), Err(Unavailable::Stopped.into()));
+    assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
     assert_eq!(
         test_cluster.at(leader).status().stopped,
         Some(StopReason::Requested)
@@ -358,7 +358,7 @@ fn p60_full_disk_rejects_proposals_and_recovers() {
         .expect("the entry should fit in the reserved space");
     assert_eq!(
         outcome(test_cluster.at(1).propose("3".into())),
-        Err(ProposeError::DiskFull)
+        Err(Unavailable::DiskFull.into())
     );
     assert_eq!(
         outcome(test_cluster.at(1).read(|journal| journal.commands.len())),
@@ -533,9 +533,9 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     inbox.deliver(request);
     let reason = until("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
-    assert_eq!(outcome(parked), Err(ProposeError::Stopped));
+    assert_eq!(outcome(parked), Err(Unavailable::Stopped.into()));
     let late = outcome(replica.propose("late".into()));
-    assert_eq!(late, Err(ProposeError::Stopped));
+    assert_eq!(late, Err(Unavailable::Stopped.into()));
     // Other replicas in the process are unaffected.
     let test_cluster = TestCluster::new(1);
     assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));

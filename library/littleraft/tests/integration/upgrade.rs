@@ -3,7 +3,7 @@
 use std::io;
 
 use littleraft::cluster::MemoryCluster;
-use littleraft::error::ProposeError;
+use littleraft::error::{ProposeError, Unavailable};
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Context, Replica, StateMachine};
@@ -106,7 +106,7 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
         match outcome(two.propose(NumberOrText::Number(1))) {
             // If the paused replica is elected, it rejects proposals until it has transferred
             // leadership.
-            Err(ProposeError::ApplyPaused) => None,
+            Err(ProposeError::Unavailable(Unavailable::ApplyPaused)) => None,
             result => Some(result),
         }
     })

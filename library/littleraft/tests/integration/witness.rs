@@ -252,8 +252,10 @@ fn witness_cannot_become_leader_or_only_voter() {
     propose(three.at(leader), 1);
     let id = ReplicaId(WITNESS);
     let to = |id: u64| outcome(three.at(leader).transfer_leadership(Some(ReplicaId(id))));
-    assert_eq!(to(WITNESS), Err(TransferError::Witness { id }));
-    assert_eq!(to(9), Err(TransferError::NotAVoter { id: ReplicaId(9) }));
+    assert!(matches!(to(WITNESS), Err(TransferError::Invalid(text)) if text.contains("a witness")));
+    assert!(
+        matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
+    );
     let soon = MemberChange::new;
     for (change, error, text) in [
         (
@@ -338,7 +340,13 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         .map(drop)
         .expect_err("a witness should not start as a full replica");
     assert!(
-        matches!(error, StartError::IsWitness { id: ReplicaId(3) }),
+        matches!(
+            error,
+            StartError::RoleMismatch {
+                id: ReplicaId(3),
+                is_witness: true
+            }
+        ),
         "{error}"
     );
     let builder = test_builder(1).idle(&members[0].1);
@@ -349,7 +357,13 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         .map(drop);
     let error = error.expect_err("a full replica should not start as a witness");
     assert!(
-        matches!(error, StartError::NotAWitness { id: ReplicaId(1) }),
+        matches!(
+            error,
+            StartError::RoleMismatch {
+                id: ReplicaId(1),
+                is_witness: false
+            }
+        ),
         "{error}"
     );
     let error = recover_cluster(dir.0.join("3"), &Recovery::accept_data_loss());

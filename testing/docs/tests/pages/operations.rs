@@ -32,16 +32,8 @@ const DISTINCTIVE_LEN: usize = 18;
 
 /// The key phrases of library errors that the server cannot trigger.
 const LIBRARY_ONLY: &[&str] = &[
-    "is not among the members",
     "the state machine contains data from outside the cluster",
     "waiting to be initialized, or to be added to a cluster",
-    "is zero or appears twice",
-    "all members are witnesses, so none can become leader",
-    "is a witness and cannot have a state machine",
-    "is not a witness",
-    "has no address",
-    "this build has no",
-    "a durable state machine needs a directory",
 ];
 
 /// Reads a source file and joins string literals that are continued with a backslash.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use littleraft::Context;
 use littleraft::cluster::{Membership, Message};
-use littleraft::error::{ProposeError, ReadError, StopReason};
+use littleraft::error::{StopReason, Unavailable};
 use littleraft::internal::{NodeInput, SharedStatus};
 use littleraft::raw::{Bytes, Encoding, RawStateMachine};
 use littleraft_core::message::Body;
@@ -180,7 +180,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     pub(super) fn read_stale(&mut self, task: Box<dyn ReadTask<Probe<M>>>) {
         match self {
             Self::Full(replica) => replica.read_stale(task),
-            Self::Witness(_) => task.fail(ReadError::NoLeader),
+            Self::Witness(_) => task.fail(Unavailable::NoLeader.into()),
         }
     }
 
@@ -229,13 +229,13 @@ fn for_witness_engine<M: RawStateMachine<Response: Debug>>(
 ) -> Option<EngineInput<WitnessMachine<M>>> {
     Some(match input {
         EngineInput::Propose(proposal) => {
-            proposal.waiter.fail(ProposeError::NoLeader);
+            proposal.waiter.fail(Unavailable::NoLeader.into());
             return None;
         }
         EngineInput::ChangeMembers(request) => EngineInput::ChangeMembers(request),
         EngineInput::TransferLeadership(request) => EngineInput::TransferLeadership(request),
         EngineInput::Read(task) | EngineInput::ReadAtLeast(_, task) => {
-            task.fail(ReadError::NoLeader);
+            task.fail(Unavailable::NoLeader.into());
             return None;
         }
         EngineInput::Query(query, answer) => EngineInput::Query(query, answer),

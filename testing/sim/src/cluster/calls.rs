@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::error::{ProposeError, UnknownCause};
+use littleraft::error::{Unavailable, ProposeError, UnknownCause};
 use littleraft::raw::RawStateMachine;
 
 use super::any_replica::AnyReplica;
@@ -76,6 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that each proposal error reports its real cause.
     pub(super) fn check_errors(&mut self) {
+        use Unavailable::{Busy, DiskFull, NoLeader, Rejected, Repairing};
         for (then, error) in std::mem::take(&mut self.clients.errors) {
             // Any error is acceptable if the replica has stopped since the command was submitted.
             let Some(now) = self
@@ -89,14 +90,20 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::Unknown(UnknownCause::Timeout) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
                 // A witness does not accept commands.
-                ProposeError::NoLeader if self.hosts[&then.incarnation.id].setup.is_witness => true,
-                ProposeError::NoLeader | ProposeError::Rejected(_) => is_late,
+                ProposeError::Unavailable(NoLeader)
+                    if self.hosts[&then.incarnation.id].setup.is_witness =>
+                {
+                    true
+                }
+                ProposeError::Unavailable(NoLeader | Rejected(_)) => is_late,
                 ProposeError::TermMismatch { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }
-                ProposeError::DiskFull => self.faults.allows(Fault::FullDisk),
-                ProposeError::Busy => self.environment.has_little_room() || then.is_lagging,
-                ProposeError::Repairing => is_late && self.data_loss.is_some(),
+                ProposeError::Unavailable(DiskFull) => self.faults.allows(Fault::FullDisk),
+                ProposeError::Unavailable(Busy) => {
+                    self.environment.has_little_room() || then.is_lagging
+                }
+                ProposeError::Unavailable(Repairing) => is_late && self.data_loss.is_some(),
                 // Simulated commands are never too large.
                 _ => false,
             };

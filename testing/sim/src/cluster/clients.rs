@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::Pending;
-use littleraft::error::{ProposeError, ReadError, UnknownCause};
+use littleraft::error::{Unavailable, ProposeError, ReadError, UnknownCause};
 use littleraft::raw::{Bytes, RawStateMachine};
 use littleraft::request::{RequestId, Session};
 use littleraft_core::{Codec, EntryKind};
@@ -390,7 +390,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         self.errors.push((self.calls[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
-            self.counts.busy += u64::from(matches!(error, ProposeError::Busy));
+            self.counts.busy += u64::from(error == Unavailable::Busy.into());
             return self.never.extend(tags);
         };
         self.counts.unknown += 1;

@@ -1,10 +1,10 @@
 //! The requests that wait for a replica to enter a cluster.
 
 use super::*;
-use crate::error::{ProposeError, Rejected};
+use crate::error::{Unavailable, ProposeError, Rejected};
 use crate::join::Requests;
 use crate::pending::Pending;
-use crate::{EngineInput, Responder, Submission, Unavailable};
+use crate::{EngineInput, Responder, Submission, };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -25,20 +25,20 @@ fn each_request_fails_at_its_deadline() {
     let mut requests = Requests::default();
     let [endless, default, short] =
         [Some(u64::MAX), None, Some(1)].map(|it| add(&mut requests, 0, it));
-    requests.expire(SECOND - 1, Unavailable::Joining, None);
+    requests.expire(SECOND - 1, Unavailable::NoLeader);
     assert!(!short.is_ready());
-    requests.expire(SECOND, Unavailable::Repairing, None);
+    requests.expire(SECOND, Unavailable::Repairing);
     assert!(short.is_ready() && !default.is_ready());
     let rejected = Rejected {
         by: ReplicaId(2),
         reason: "other token".into(),
     };
-    requests.expire(5 * SECOND, Unavailable::Joining, Some(&rejected));
+    requests.expire(5 * SECOND, Unavailable::Rejected(rejected.clone()));
     assert!(default.is_ready() && !endless.is_ready());
     drop(requests);
-    assert_eq!(short.wait(), Err(ProposeError::Repairing));
-    assert_eq!(default.wait(), Err(ProposeError::Rejected(rejected)));
-    assert_eq!(endless.wait(), Err(ProposeError::Stopped));
+    assert_eq!(short.wait(), Err(Unavailable::Repairing.into()));
+    assert_eq!(default.wait(), Err(Unavailable::Rejected(rejected).into()));
+    assert_eq!(endless.wait(), Err(Unavailable::Stopped.into()));
 }
 
 #[test]
@@ -59,8 +59,8 @@ fn requests_beyond_the_limits_are_rejected() {
         assert!((0..count).all(|_| !add(&mut requests, bytes, None).is_ready()));
         let rejected = add(&mut requests, 0, None);
         assert!(rejected.is_ready());
-        assert_eq!(rejected.wait(), Err(ProposeError::Busy));
-        requests.expire(5 * SECOND, Unavailable::Joining, None);
+        assert_eq!(rejected.wait(), Err(Unavailable::Busy.into()));
+        requests.expire(5 * SECOND, Unavailable::NoLeader);
         assert!(!add(&mut requests, 0, None).is_ready());
     }
 }

@@ -12,7 +12,7 @@ use littleraft_core::{
 };
 
 use super::{ChangeRequest, Completions};
-use crate::error::MembersError;
+use crate::error::{MembersError, Unavailable};
 use crate::pending::Wait;
 use crate::{RETRY, after};
 
@@ -62,7 +62,7 @@ impl PendingChange {
             request,
             step: Step::Change,
             stage: StepState::Waiting(Some(0)),
-            reason: MembersError::NoLeader,
+            reason: Unavailable::NoLeader.into(),
         }
     }
 
@@ -190,7 +190,7 @@ impl PendingChange {
         }
         if !self.awaits_only_promotion() {
             (self.step, self.stage) = (Step::Votes, StepState::Waiting(Some(self.last_attempt)));
-            self.reason = MembersError::NoLeader;
+            self.reason = Unavailable::NoLeader.into();
         }
         None
     }
@@ -205,12 +205,17 @@ impl PendingChange {
     fn why(&self, rejection: Rejection) -> (MembersError, bool) {
         match rejection {
             Rejection::NoLeader | Rejection::Transferring | Rejection::PrefixInUse => {
-                (MembersError::NoLeader, true)
+                (Unavailable::NoLeader.into(), true)
             }
-            Rejection::Busy => (MembersError::Busy, true),
-            Rejection::ApplyPaused => (MembersError::ApplyPaused, self.awaits_only_promotion()),
-            Rejection::DiskFull => (MembersError::DiskFull, self.awaits_only_promotion()),
-            Rejection::Change(ChangeError::InProgress) => (MembersError::InProgress, true),
+            Rejection::Busy => (Unavailable::Busy.into(), true),
+            Rejection::ApplyPaused => (
+                Unavailable::ApplyPaused.into(),
+                self.awaits_only_promotion(),
+            ),
+            Rejection::DiskFull => (Unavailable::DiskFull.into(), self.awaits_only_promotion()),
+            Rejection::Change(ChangeError::InProgress) => {
+                (Unavailable::ChangeInProgress.into(), true)
+            }
             Rejection::VersionMismatch(found) => {
                 let expected = self.request.if_version.unwrap_or_default();
                 let error = MembersError::VersionMismatch { expected, found };

@@ -1,6 +1,7 @@
 use littleraft_core::{Config, Identity, Input, Member, Restored, SnapshotMeta, State};
 
 use super::*;
+use crate::error::Unavailable;
 use crate::pending::{Pending, Wait};
 use crate::requests::deadlines::Deadlines;
 
@@ -113,8 +114,8 @@ fn blocked_change_times_out_as_under_way() {
         alone.receive(answers);
     }
     let error = pending.wait().expect_err("change should time out");
-    assert_eq!(error, MembersError::InProgress);
-    let text = "another membership change is still in progress; nothing was changed; retry when that change has \
+    assert_eq!(error, Unavailable::ChangeInProgress.into());
+    let text = "nothing was changed, because another membership change is still in progress; retry when that change has \
          finished";
     assert_eq!(error.to_string(), text);
     assert_eq!(alone.raft.membership().version, 2);
@@ -140,7 +141,7 @@ fn stop_fails_changes_as_stopped_or_unknown() {
     let waits = alone.change(Change::SetPriority(ReplicaId(1), 7));
     alone.work();
     stop(&mut alone);
-    assert_eq!(waits.wait(), Err(MembersError::Stopped));
+    assert_eq!(waits.wait(), Err(Unavailable::Stopped.into()));
 
     let mut alone = SingleReplica::new();
     alone.flush();
@@ -154,6 +155,6 @@ fn stop(alone: &mut SingleReplica) {
     let mut ended = Completions::default();
     alone
         .changes
-        .stop(&alone.raft, false, &MembersError::Stopped, &mut ended);
+        .stop(&alone.raft, false, &Unavailable::Stopped.into(), &mut ended);
     ended.wake_all();
 }

@@ -239,10 +239,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 volume.needs_operator = true;
                 "state without a log or peers rejected"
             }
-            StartError::Diverged { .. } if volume.needs_operator => {
-                "diverged member refused to restart"
-            }
-            StartError::ClusterConflict { .. } if volume.is_foreign || volume.needs_operator => {
+            StartError::Blocked {
+                reason: StopReason::Diverged { .. },
+                ..
+            } if volume.needs_operator => "diverged member refused to restart",
+            StartError::Blocked {
+                reason: StopReason::ClusterConflict { .. },
+                ..
+            } if volume.is_foreign || volume.needs_operator => {
                 "duplicate cluster refused to restart"
             }
             _ => return false,
