@@ -10,7 +10,7 @@ use apps_common::{
     unix_nanos,
 };
 use littleraft::Replica;
-use littleraft::error::{Unavailable, ProposeError, ReadError};
+use littleraft::error::{ProposeError, ReadError, Unavailable};
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -63,7 +63,9 @@ impl Failure {
     /// Returns the protocol's error response.
     pub fn answer(&self) -> &'static str {
         match self {
-            Self::DiskFull(_) | Self::Change(ProposeError::Unavailable(Unavailable::DiskFull)) => "OUT_OF_MEMORY",
+            Self::DiskFull(_) | Self::Change(ProposeError::Unavailable(Unavailable::DiskFull)) => {
+                "OUT_OF_MEMORY"
+            }
             _ => "INTERNAL_ERROR",
         }
     }

@@ -106,7 +106,7 @@ impl Metrics {
             "etcd_server_id",
             "The ID of this member.",
             "server_id",
-            &id.to_string(),
+            &format!("{id:x}"),
         );
         to.info_metric(
             "etcd_server_version",
@@ -356,7 +356,7 @@ impl PeerMetrics {
             return Arc::clone(peer);
         }
         drop(known);
-        let name = id.to_string();
+        let name = format!("{id:x}");
         let peer = Arc::new(Peer {
             sent: self.sent.with_label_values(&[&name]),
             received: self.received.with_label_values(&[&name]),

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use littleraft::Replica;
 use littleraft::cluster::{MemberChange, Membership, ReplicaId};
 use littleraft::config::Timing;
-use littleraft::error::{Unavailable, MembersError, ProposeError, ReadError, StopReason, TransferError};
+use littleraft::error::{
+    MembersError, ProposeError, ReadError, StopReason, TransferError, Unavailable,
+};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status as ReplicaStatus};
@@ -21,9 +23,9 @@ use crate::barrier::ReadBarrier;
 use crate::command::command::Kind;
 use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
-use crate::status::{unavailable_status, 
+use crate::status::{
     log_full, members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
-    too_many_requests, transfer_took_too_long,
+    too_many_requests, transfer_took_too_long, unavailable_status,
 };
 use crate::store::{
     CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
@@ -110,7 +112,9 @@ impl Node {
         let pending = self.metrics.propose();
         let applied = loop {
             match self.replica.propose(command.clone()).await {
-                Err(ProposeError::Unavailable(Unavailable::DiskFull)) if started_at.elapsed() < patience => {
+                Err(ProposeError::Unavailable(Unavailable::DiskFull))
+                    if started_at.elapsed() < patience =>
+                {
                     tokio::time::sleep(ROOM_INTERVAL).await;
                 }
                 applied => break applied,

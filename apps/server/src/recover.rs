@@ -80,7 +80,7 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     check_layout(dir)?;
     let file = store_file(dir);
     let restore = "little-raft snapshot restore URL";
-    let (survivor, archive) = args.options.inspect(dir, restore)?;
+    let (survivor, archive) = args.options.inspect(dir, restore, |id| format!("{id:x}"))?;
     let salvage = (args.salvage && file.exists())
         .then(|| Salvage::open(&file))
         .transpose()?;
@@ -159,7 +159,7 @@ fn print_consequences(survivor: &Survivor, args: &RecoverArgs) -> io::Result<()>
 
 fn done(recovered: &Recovered, dir: &Path) -> String {
     format!(
-        "recovered: {} is the only member of cluster {:x} now, and has kept its entire log\n\
+        "recovered: {:x} is the only member of cluster {:x} now, and has kept its entire log\n\
          Start it with its previous flags; the recorded membership overrides --initial-cluster:\n  \
            little-raft serve --data-dir {} ...\n\
          Then add members one at a time, each with an empty data directory:\n  \

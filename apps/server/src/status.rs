@@ -1,6 +1,6 @@
 //! Converts errors to gRPC statuses. etcd clients match on both the codes and the messages.
 
-use littleraft::error::{Unavailable, ChangeError, MembersError};
+use littleraft::error::{ChangeError, MembersError, Unavailable};
 use tonic::{Code, Status};
 
 use crate::store::{AuthRejection, Rejection, ShrinkError};
@@ -46,7 +46,9 @@ pub fn no_leader() -> Status {
 /// Returns the status for a request that has had no effect, and that the client may retry.
 pub fn unavailable_status(cause: Unavailable) -> Status {
     match cause {
-        Unavailable::NoLeader | Unavailable::Rejected(_) | Unavailable::NotReached(_) => no_leader(),
+        Unavailable::NoLeader | Unavailable::Rejected(_) | Unavailable::NotReached(_) => {
+            no_leader()
+        }
         Unavailable::Busy => too_many_requests(),
         Unavailable::MachineBusy => timed_out(),
         Unavailable::DiskFull => log_full(),

@@ -3,7 +3,7 @@
 use std::io;
 
 use apps_common::DiskFull;
-use littleraft::error::{Unavailable, ProposeError};
+use littleraft::error::{ProposeError, Unavailable};
 use rusqlite::ErrorCode;
 use rusqlite::ffi::SQLITE_CONSTRAINT_DATATYPE;
 use thiserror::Error;
@@ -92,7 +92,9 @@ impl Failure {
 impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
-            ProposeError::Unavailable(Unavailable::DiskFull) => Self::new("SQLITE_FULL", error.to_string()),
+            ProposeError::Unavailable(Unavailable::DiskFull) => {
+                Self::new("SQLITE_FULL", error.to_string())
+            }
             ProposeError::Unknown(_) => Self::unknown(error),
             ProposeError::TooLarge { .. } => Self::new("SQLITE_TOOBIG", error.to_string()),
             _ => Self::no_leader(error),

@@ -15,12 +15,11 @@ pub(crate) const PLAUSIBLE_MAX: u64 = 1 << 62;
 
 /// The id of a replica, unique within its cluster.
 ///
-/// An id that does not fit into 32 bits is most likely a hash, and is displayed in hexadecimal.
-///
 /// ```
 /// # use littleraft_core::ReplicaId;
-/// assert_eq!(ReplicaId::from(12).to_string(), "12");
-/// assert_eq!(ReplicaId::from(0xfef9_d099_72e2_65e7).to_string(), "fef9d09972e265e7");
+/// let id = ReplicaId::from(1 << 40);
+/// assert_eq!(format!("{id} {id:x}"), "1099511627776 10000000000");
+/// assert_eq!(u64::from(id), 1 << 40);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -33,12 +32,21 @@ impl From<u64> for ReplicaId {
     }
 }
 
+impl From<ReplicaId> for u64 {
+    fn from(id: ReplicaId) -> Self {
+        id.0
+    }
+}
+
 impl fmt::Display for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match u32::try_from(self.0) {
-            Ok(short) => short.fmt(f),
-            Err(_) => fmt::LowerHex::fmt(&self.0, f),
-        }
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl fmt::LowerHex for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::LowerHex::fmt(&self.0, f)
     }
 }
 

@@ -17,7 +17,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use littleraft::Replica;
 use littleraft::cluster::{Member, MemberChange, ReplicaId};
 use littleraft::config::Timing;
-use littleraft::error::{Unavailable, ChangeError, MembersError, ProposeError, TransferError};
+use littleraft::error::{ChangeError, MembersError, ProposeError, TransferError, Unavailable};
 use littleraft::raw::RawStateMachine;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -140,8 +140,12 @@ impl IntoResponse for AdminError {
 impl From<MembersError> for AdminError {
     fn from(error: MembersError) -> Self {
         match error {
-            MembersError::Unavailable(Unavailable::DiskFull | Unavailable::ApplyPaused) => Self::failed(error),
-            MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => Self::unavailable(error),
+            MembersError::Unavailable(Unavailable::DiskFull | Unavailable::ApplyPaused) => {
+                Self::failed(error)
+            }
+            MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => {
+                Self::unavailable(error)
+            }
             _ => Self::failed(error),
         }
     }

@@ -71,7 +71,7 @@ async fn list(target: &Target) -> Result<(), Box<dyn Error>> {
     let members = target.connect().await?.current_report().await?.members;
     let row = |member: &Member| {
         [
-            member.id.0.to_string(),
+            member.id.to_string(),
             member.address.clone(),
             role(member).into(),
         ]

@@ -26,7 +26,7 @@ pub(super) fn run<M: Recoverable>(options: &RecoverOptions) -> Result<(), Box<dy
 
 fn recover<M: Recoverable>(options: &RecoverOptions) -> Result<(), Box<dyn Error>> {
     let dir = &options.data_dir;
-    let (survivor, _) = options.inspect(dir, "restore URL")?;
+    let (survivor, _) = options.inspect(dir, "restore URL", |id| id.to_string())?;
     if !options.accept_data_loss {
         return Ok(options.print_consequences(&survivor, "recover", "", "")?);
     }

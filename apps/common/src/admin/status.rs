@@ -49,7 +49,7 @@ fn row(member: &Member, report: Option<Report>, problem: Option<String>) -> [Str
         Some(report) => [report.term, report.committed, report.applied].map(|n| n.to_string()),
         None => ["-"; 3].map(String::from),
     };
-    let (id, address) = (member.id.0.to_string(), member.address.clone());
+    let (id, address) = (member.id.to_string(), member.address.clone());
     let health = problem.unwrap_or_else(|| "ok".into());
     [id, address, role.into(), term, committed, applied, health]
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use littleraft::Replica;
-use littleraft::error::{Unavailable, ProposeError};
+use littleraft::error::{ProposeError, Unavailable};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
 use thiserror::Error;
@@ -163,7 +163,9 @@ pub async fn propose<M: RawStateMachine<Command: Clone>>(
     let start = Instant::now();
     loop {
         match replica.propose_with(command.clone(), options).await {
-            Err(ProposeError::Unavailable(Unavailable::DiskFull)) if start.elapsed() < RELEASE_TIMEOUT => {
+            Err(ProposeError::Unavailable(Unavailable::DiskFull))
+                if start.elapsed() < RELEASE_TIMEOUT =>
+            {
                 tokio::time::sleep(INTERVAL).await;
             }
             result => return Ok(result?.response),

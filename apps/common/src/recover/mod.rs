@@ -6,6 +6,8 @@ mod report;
 use std::io::{self, Write, stdout};
 use std::path::{Path, PathBuf};
 
+use littleraft::cluster::ReplicaId;
+use littleraft::cluster::ReplicaId;
 use littleraft_archive::args::KeyArgs;
 use littleraft_archive::{Archive, ArchiveError, Staging};
 use littleraft_tools::recover::{Survivor, inspect_cluster};
@@ -46,7 +48,8 @@ pub enum RecoverError {
 
 impl RecoverOptions {
     /// Prints the state of the replica whose log is in `log_dir`, compares it with the archive, and
-    /// returns both. `restore` is the command that restores an archive.
+    /// returns both. `restore` is the command that restores an archive, and `format_id` displays an
+    /// id as the other commands of the binary expect it.
     ///
     /// # Errors
     /// Returns an error if the log or the archive is unreadable, or the replica is a witness.
@@ -54,13 +57,14 @@ impl RecoverOptions {
         &self,
         log_dir: &Path,
         restore: &str,
+        format_id: fn(ReplicaId) -> String,
     ) -> Result<(Survivor, Option<Archive>), RecoverError> {
         // Validate the URL first, because it is printed later and must not contain a password.
         let archive = self.archive_url.as_ref().map(|url| self.key.open(url));
         let archive = archive.transpose()?;
         Staging::new(&self.data_dir).finish()?;
         let survivor = inspect_cluster(log_dir)?;
-        stdout().write_all(describe_survivor(&survivor, &self.data_dir).as_bytes())?;
+        stdout().write_all(describe_survivor(&survivor, &self.data_dir, format_id).as_bytes())?;
         let comparison = compare_with_archive(&survivor, archive.as_ref(), restore)?;
         stdout().write_all(comparison.as_bytes())?;
         if survivor.membership.is_witness(survivor.replica) {

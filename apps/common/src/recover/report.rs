@@ -3,14 +3,18 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use littleraft::cluster::Member;
+use littleraft::cluster::{Member, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
 use littleraft_tools::recover::Survivor;
 
 /// Describes the log and the membership of the stopped replica in `dir`.
-pub(super) fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
+pub(super) fn describe_survivor(
+    survivor: &Survivor,
+    dir: &Path,
+    format_id: fn(ReplicaId) -> String,
+) -> String {
     let Survivor {
         replica,
         cluster,
@@ -19,6 +23,7 @@ pub(super) fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
         committed,
         ..
     } = survivor;
+    let replica = format_id(*replica);
     let snapshot = survivor.snapshot.map(place);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
     let torn = if survivor.is_torn {
@@ -32,7 +37,9 @@ pub(super) fn describe_survivor(survivor: &Survivor, dir: &Path) -> String {
         ""
     };
     let members = survivor.membership.members.iter();
-    let members: Vec<String> = members.map(|entry| member(entry, survivor)).collect();
+    let members: Vec<String> = members
+        .map(|entry| member(entry, survivor, format_id))
+        .collect();
     format!(
         "replica {replica} in {}, of cluster {cluster:x}\n\
         {unfinished}  \
@@ -119,13 +126,13 @@ fn place(position: LogId) -> String {
     format!("index {} of term {}", position.index, position.term)
 }
 
-fn member(member: &Member, survivor: &Survivor) -> String {
+fn member(member: &Member, survivor: &Survivor, format_id: fn(ReplicaId) -> String) -> String {
     let own = match (member.id == survivor.replica, member.witness) {
         (true, _) => " (this member)",
         (false, true) => " (witness)",
         (false, false) => "",
     };
-    format!("{} {}{own}", member.id, member.address)
+    format!("{} {}{own}", format_id(member.id), member.address)
 }
 
 /// Describes what `command` does if it is run with `--accept-data-loss`. `more` contains additional

@@ -48,7 +48,7 @@ impl Cluster for Api {
         }
         let change = MemberChange::new().remove(id);
         let left = self.node.change_members(change).await?;
-        tracing::info!(%id, "removed member");
+        tracing::info!(replica = %id, "removed member {id:x}");
         Ok(Response::new(MemberRemoveResponse {
             header: self.header_of_members(),
             // If this member removed itself, its local member list still includes it, so use the
@@ -152,7 +152,7 @@ impl Api {
         self.node
             .change_members(change.no_wait_for_promotion())
             .await?;
-        tracing::info!(%id, peer = peer.url, "added member");
+        tracing::info!(replica = %id, peer = peer.url, "added member {id:x}");
         let members = self.members();
         let added = members.iter().find(|member| member.id == id.0);
         Ok(MemberAddResponse {

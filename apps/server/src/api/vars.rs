@@ -45,5 +45,5 @@ fn progress(follower: &Follower) -> Value {
 }
 
 fn hex(id: ReplicaId) -> String {
-    format!("{:x}", id.0)
+    format!("{id:x}")
 }

@@ -125,7 +125,7 @@ impl Witness {
                 let (named, id) = (named.unwrap_or_default(), leader.id);
                 let peers_at = &leader.address;
                 format!(
-                    "{NO_DATA}: try another member, such as the leader, {named}{id}, with peer \
+                    "{NO_DATA}: try another member, such as the leader, {named}{id:x}, with peer \
                      address {peers_at}"
                 )
             }

@@ -86,7 +86,9 @@ pub enum ServeError {
 impl From<StartError> for ServeError {
     fn from(error: StartError) -> Self {
         match error {
-StartError::RoleMismatch { is_witness, .. } => Self::RoleMismatch { is_witness: !is_witness },
+            StartError::RoleMismatch { is_witness, .. } => Self::RoleMismatch {
+                is_witness: !is_witness,
+            },
             StartError::StateWithoutLog => Self::StoreWithoutLog,
             error => Self::Start(error),
         }

@@ -130,7 +130,7 @@ fn log_settings(config: &Config) {
     if config.is_initialized {
         let (id, dir) = (config.id, config.data_dir.display());
         tracing::info!(
-            "{dir} already contains the data of member {id}, so the --initial-* flags are \
+            "{dir} already contains the data of member {id:x}, so the --initial-* flags are \
              ignored; use `little-raft member` to change the membership or peer URLs"
         );
     }
@@ -220,7 +220,7 @@ async fn serve_api(
 ) -> Option<StopReason> {
     let closing = api.node.closing(stopping.clone());
     let data_dir = config.data_dir.display();
-    tracing::info!(id = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
+    tracing::info!(member = %format_args!("{:x}", api.id), replica = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
     let announcing = tokio::spawn(announce(Arc::clone(&api)));
     tokio::spawn(dashboard::show_archive_lag(Arc::clone(&api)));
     tokio::spawn({
@@ -287,7 +287,7 @@ async fn witness(
         names: names.collect(),
         metrics,
     });
-    tracing::info!(id = %config.id, "running as a witness, which votes but stores no data");
+    tracing::info!(member = %format_args!("{:x}", config.id), replica = %config.id, "running as a witness, which votes but stores no data");
     let ended = witness_ended(config, &witness.replica);
     let routers = Arc::clone(&witness).routers();
     let ended = serve_all(config, routers, ended, ports, stopping).await;

@@ -38,7 +38,7 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
         }
         config = joining::corrected(&config, reason).ok_or(error)?;
         let (id, address) = (config.id, &config.peer_address);
-        tracing::info!("joining the running cluster as member {id} at {address}");
+        tracing::info!("joining the running cluster as member {id:x} at {address}");
     }
 }
 

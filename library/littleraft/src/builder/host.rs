@@ -92,7 +92,8 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         let started = self
             .runtime
             .start(workers, self.cluster.clone(), member_file);
-        self.background = Some(started.map_err(|error| StartError::io("cannot spawn a thread", error))?);
+        self.background =
+            Some(started.map_err(|error| StartError::io("cannot spawn a thread", error))?);
         Ok(())
     }
 
