@@ -170,8 +170,9 @@ impl<M: RawStateMachine> Replica<M> {
     /// has timed out or the [`Pending`] was dropped.
     ///
     /// For long or concurrent reads, return a view of the state, such as a read transaction or an
-    /// `Arc` of immutable data, and do the work on your own thread. The view stays valid across
-    /// later commands, snapshots and repairs, but does not follow them, so take one per read.
+    /// `Arc` of immutable data, and do the work on your own thread. A view does not follow later
+    /// commands, so take one per read. A repair drops the state machine and moves its files aside,
+    /// so release views of those files in [`before_repair`](crate::Builder::before_repair).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use littleraft_core::MemberId;
-use littleraft_engine::error::{Unavailable, ReadError, StartError, StopReason, };
+use littleraft_engine::error::{ReadError, StartError, StopReason, Unavailable};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Workers};

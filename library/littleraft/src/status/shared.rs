@@ -8,11 +8,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use littleraft_core::{Member, ReplicaId, State, Timing};
 use littleraft_engine::context::from_unix_nanos;
-use littleraft_engine::error::{Unavailable, JoinError, JoinRejection, Rejected, StopReason, };
+use littleraft_engine::error::{JoinError, JoinRejection, Rejected, StopReason, Unavailable};
 use littleraft_engine::event::{Event, Observer, Repair};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, Corruption, Engine, };
+use littleraft_engine::{Applier, Corruption, Engine};
 
 use super::connections::Connections;
 use super::latency::LatencyTracker;
@@ -114,7 +114,7 @@ impl SharedStatus {
 
     /// Publishes why the replica has not entered a cluster, and the members that it expects.
     pub(crate) fn set_joining(&self, cluster_id: u64, members: &[Member], error: &JoinError) {
-        self.change(|inner| {
+        let has_changed = self.change(|inner| {
             let status = &mut inner.status;
             if status.joining.as_ref() == Some(error) && *status.members == *members {
                 return false;
@@ -139,6 +139,10 @@ impl SharedStatus {
             }
             true
         });
+        if !has_changed {
+            // Discard cancelled waits, because a handle in one of them keeps the replica running.
+            self.evaluate_conditions();
+        }
     }
 
     /// Publishes that a peer has rejected a connection from a replica without an engine.

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use littleraft::error::{ProposeError, StopReason};
+use littleraft::error::{JoinError, ProposeError, StopReason};
 use littleraft::status::State;
 
+use crate::common::hosts::{Hosts, await_joining};
 use crate::common::{Journal, TestCluster, outcome, until};
 
 #[test]
@@ -93,4 +94,24 @@ fn stop_ends_leadership_with_its_reason() {
     assert_eq!(outcome(lost), Err(StopReason::Requested));
     let again = outcome(cluster.at(1).leadership());
     assert_eq!(again.err(), Some(StopReason::Requested));
+}
+
+/// The status of an idle replica never changes, so no update discards the cancelled waits.
+#[test]
+fn cancelled_wait_does_not_keep_an_idle_replica_running() {
+    let hosts = Hosts::new();
+    let builder = hosts.idle(1);
+    let status = builder.status_reader();
+    let replica = hosts.start(builder);
+    await_joining(&replica, &JoinError::Idle);
+
+    drop(replica.leadership());
+    let handle = replica.clone();
+    drop(replica.status_when(move |_| handle.is_repairing()));
+    drop(replica);
+    until("the replica has stopped", || {
+        status()
+            .is_none_or(|status| status.stopped.is_some())
+            .then_some(())
+    });
 }

@@ -1,10 +1,10 @@
 //! The requests that wait for a replica to enter a cluster.
 
 use super::*;
-use crate::error::{Unavailable, ProposeError, Rejected};
+use crate::error::{ProposeError, Rejected, Unavailable};
 use crate::join::Requests;
 use crate::pending::Pending;
-use crate::{EngineInput, Responder, Submission, };
+use crate::{EngineInput, Responder, Submission};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
