@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use littleraft::cluster::ReplicaId;
+use littleraft::config::Config;
 use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
@@ -54,9 +55,11 @@ pub fn run_replica_if_child() {
 }
 
 fn serve_as_witness(id: u64, members: &str, dir: &Path) {
+    let mut config = Config::default();
+    config.witnesses.push(id.into());
     let replica = Replica::builder(id)
         .members((1..).zip(members.split(',')))
-        .bootstrap(|bootstrap| bootstrap.witnesses = vec![id.into()])
+        .config(config)
         .data_dir(dir)
         .start_witness()
         .expect("witness should start");
@@ -69,9 +72,11 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
 fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
     let flushes = Arc::new(AtomicU64::new(0));
     let disk = Arc::new(CountingDisk(flushes.clone()));
+    let mut config = Config::default();
+    config.witnesses.extend(witness.map(ReplicaId));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
-        .bootstrap(|bootstrap| bootstrap.witnesses.extend(witness.map(ReplicaId)))
+        .config(config)
         .data_dir(dir)
         .storage(WalStorage::on(
             disk,

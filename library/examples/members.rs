@@ -6,23 +6,26 @@ use std::error::Error;
 use common::Counter;
 use littleraft::Replica;
 use littleraft::cluster::{MemberChange, ReplicaId};
+use littleraft::config::Config;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let data_dir = |id: u64| dir.path().join(id.to_string());
     let members = [1, 2, 3].map(|id| (id, format!("127.0.0.1:711{id}")));
+    let mut config = Config::default();
+    config.witnesses = vec![ReplicaId(3)];
 
     let start = |id| {
         Replica::builder(id)
             .members(members.clone())
-            .bootstrap(|options| options.witnesses = vec![ReplicaId(3)])
+            .config(config.clone())
             .data_dir(data_dir(id))
             .start(Counter::default)
     };
     let (first, second) = (start(1)?, start(2)?);
     let _witness = Replica::builder(3)
         .members(members.clone())
-        .bootstrap(|options| options.witnesses = vec![ReplicaId(3)])
+        .config(config)
         .data_dir(data_dir(3))
         .start_witness()?;
     first.propose(1).wait()?;

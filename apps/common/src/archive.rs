@@ -4,8 +4,9 @@ use std::io::stderr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use littleraft::Replica;
+use littleraft::config::Config;
 use littleraft::raw::RawStateMachine;
-use littleraft::{Builder, Replica};
 use littleraft_archive::{Archive, ArchiveError, Archiver, Settings, Status};
 use tracing::Level;
 use tracing_subscriber::filter::Targets;
@@ -86,10 +87,8 @@ impl<M: RawStateMachine> Clone for ArchiveHandle<M> {
 }
 
 /// Raises the log retention of a replica with a durable state machine.
-pub fn raise_log_retention<M: RawStateMachine>(replica: Builder<M>) -> Builder<M> {
-    replica.options(|options| {
-        (options.retained_entries, options.retained_bytes) = (None, Some(LOG_BYTES));
-    })
+pub fn raise_log_retention(config: &mut Config) {
+    (config.retained_entries, config.retained_bytes) = (None, Some(LOG_BYTES));
 }
 
 /// Logs the archiver's messages and the library's warnings, such as a rejected peer, to standard

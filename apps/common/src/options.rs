@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use littleraft::config::Config;
 use littleraft::error::StartError;
 use littleraft::raw::{DurableStateMachine, RawStateMachine};
 use littleraft::{Builder, Replica};
@@ -79,6 +80,7 @@ impl ReplicaOptions {
     pub fn start<M: Restorable>(
         &self,
         name: &str,
+        config: Config,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
         if self.with_parent {
@@ -88,7 +90,7 @@ impl ReplicaOptions {
         let archive = self.archive.open()?;
         let metrics = Metrics::new(&self.data_dir);
         let observer = Arc::clone(&metrics);
-        let mut builder = self.builder(name)?;
+        let mut builder = self.builder(name, config)?;
         if self.admin.listen_admin.is_some() {
             builder = metrics.recorder.attach(builder);
         }
@@ -122,19 +124,25 @@ impl ReplicaOptions {
         open: impl FnMut(&Path) -> std::io::Result<M> + Send + 'static,
     ) -> Result<Started<M>, Box<dyn Error>> {
         self.reject_old_layout(old_files)?;
-        self.start(name, |builder| match self.archive.archive_url {
-            Some(_) => raise_log_retention(builder).start_durable(open),
-            None => builder.start_durable(open),
-        })
+        let mut config = Config::default();
+        if self.archive.archive_url.is_some() {
+            raise_log_retention(&mut config);
+        }
+        self.start(name, config, |builder| builder.start_durable(open))
     }
 
-    fn builder<M: RawStateMachine>(&self, name: &str) -> Result<Builder<M>, Box<dyn Error>> {
+    fn builder<M: RawStateMachine>(
+        &self,
+        name: &str,
+        mut config: Config,
+    ) -> Result<Builder<M>, Box<dyn Error>> {
         // The token prevents replicas of different apps from forming a cluster if they reuse
         // addresses.
+        config.token = name.to_owned();
+        config.self_healing = !self.no_self_healing;
         let mut builder = Replica::builder(self.id)
             .data_dir(&self.data_dir)
-            .bootstrap(|bootstrap| bootstrap.token = name.to_owned())
-            .repair(|repair| repair.enabled = !self.no_self_healing);
+            .config(config);
         if let Some(tls) = self.peer_tls.transport() {
             tls.check()?;
             builder = builder.tls(tls);

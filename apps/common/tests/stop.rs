@@ -52,7 +52,9 @@ fn stop_a_replica_and_fail(directory: &str) {
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
     let started = options
         .replica
-        .start("test", |builder| builder.start(|| Nothing));
+        .start("test", Default::default(), |builder| {
+            builder.start(|| Nothing)
+        });
     let (replica, ..) = started.expect("replica should start");
     let _ = replica.stop().wait();
     drop(replica);

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use littleraft::config::Options;
+use littleraft::config::Config;
 use tokio::time::sleep;
 
 use crate::machine::Command;
@@ -26,10 +26,12 @@ const KEPT_BYTES: usize = 16 << 20;
 /// The interval between checks of the backlog size.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Configures the WAL segment size and the snapshot threshold.
-pub fn configure(options: &mut Options) {
-    options.segment_bytes = Some(SEGMENT_BYTES);
-    options.snapshot_bytes = GROWTH_BYTES;
+/// Returns a configuration with the WAL segment size and the snapshot threshold.
+pub fn config() -> Config {
+    let mut config = Config::default();
+    config.segment_bytes = Some(SEGMENT_BYTES);
+    config.snapshot_bytes = GROWTH_BYTES;
+    config
 }
 
 /// Replaces the snapshots whenever a backlog has drained. Runs until the replica stops.

@@ -85,11 +85,10 @@ impl Service {
             ..LocalState::default()
         };
         let shared = local.clone();
-        let (replica, archiving, metrics) = options.start(Machine::CLUSTER_NAME, |builder| {
-            builder
-                .options(disk::configure)
-                .start(move || Machine::new(shared.clone()))
-        })?;
+        let (replica, archiving, metrics) =
+            options.start(Machine::CLUSTER_NAME, disk::config(), |builder| {
+                builder.start(move || Machine::new(shared.clone()))
+            })?;
         local.disk.attach(&replica);
         let first = Client {
             replica: options.id,

@@ -40,7 +40,7 @@ impl ProposeOptions {
         Self::default()
     }
 
-    /// Sets the timeout of this proposal, overriding `Options::timeout`.
+    /// Sets the timeout of this proposal, overriding `Config::timeout`.
     ///
     /// If the proposal times out before it could have reached any leader, the error is
     /// [`NoLeader`](crate::error::Unavailable::NoLeader). Otherwise, the error is

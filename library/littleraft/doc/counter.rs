@@ -21,7 +21,7 @@ impl littleraft::StateMachine for Counter {
 fn builder() -> littleraft::Builder<Counter> {
     littleraft::Replica::builder(1)
         .members([(1, "")])
-        .options(|options| options.timeout = std::time::Duration::from_secs(60))
+        .config(patient())
         .storage(littleraft::storage::MemoryStorage::new())
         .cluster(littleraft::cluster::MemoryCluster::new().link(1))
 }
@@ -33,4 +33,12 @@ fn leader() -> Result<littleraft::Replica<Counter>, Box<dyn std::error::Error>> 
     replica.propose(0).wait()?;
     replica.read(|_| ()).wait()?;
     Ok(replica)
+}
+
+/// Returns a configuration whose timeout is long enough for a busy host.
+#[allow(dead_code)]
+fn patient() -> littleraft::config::Config {
+    let mut config = littleraft::config::Config::default();
+    config.timeout = std::time::Duration::from_secs(60);
+    config
 }

@@ -11,7 +11,7 @@ fn three(hub: &MemoryCluster) -> [Replica<Counter>; 3] {
     [1, 2, 3].map(|id: u64| {
         Replica::builder(id)
             .members([(1, "one"), (2, "two"), (3, "three")])
-            .options(|options| options.timeout = std::time::Duration::from_secs(60))
+            .config(patient())
             .storage(MemoryStorage::new())
             .cluster(hub.link(id))
             .start(Counter::default)

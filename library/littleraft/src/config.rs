@@ -1,10 +1,174 @@
 //! Settings for a [`Builder`](crate::Builder).
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use littleraft_core::{Config as RaftConfig, Leases, ReplicaId};
+use littleraft_engine::{ApplierConfig, EngineConfig};
+
 pub use littleraft_core::Timing;
 #[cfg(feature = "tls")]
 pub use littleraft_net::Certificates;
 #[cfg(feature = "net")]
 pub use littleraft_net::Tls;
 
-pub use crate::options::{BootstrapOptions, Options};
-pub use crate::repair::RepairOptions;
+/// The settings of a replica that most applications leave at their defaults.
+///
+/// ```
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let builder = builder();
+/// let mut config = littleraft::config::Config::default();
+/// config.token = "production".into();
+/// config.timeout = std::time::Duration::from_secs(30);
+/// let replica = builder.config(config).start(Counter::default)?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    /// A token that keeps replicas of different deployments apart. Use the same value on all
+    /// replicas. A cluster admits no replica with a different token, unless that replica uses
+    /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
+    pub token: String,
+    /// The initial members that are [witnesses](crate::cluster::Witness). Use the same value on all
+    /// replicas.
+    pub witnesses: Vec<ReplicaId>,
+    /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
+    /// set, the replica neither joins any other cluster nor bootstraps one.
+    pub cluster_id: Option<u64>,
+
+    /// Whether the replica repairs corrupt data, which requires the built-in storage. Defaults to
+    /// `true`. A replica that starts empty rejoins in any case.
+    ///
+    /// A replica that finds corruption in its log, a snapshot or its state drops the state machine,
+    /// moves all its data aside, calls the factory again and catches up from the other members. Its
+    /// handles stay valid, and [`Status::repair`](crate::status::Status::repair) shows the cause.
+    /// Pending requests fail, and new ones wait until their timeout, after which they fail with
+    /// [`Repairing`](crate::error::Unavailable::Repairing).
+    ///
+    /// A repair requires a majority of the other members. Without one, the replica keeps its data
+    /// and [waits](crate::status::Repair::waiting) indefinitely. A replica that only fails to read
+    /// old data for another member keeps serving until then. A replica whose state has diverged is
+    /// not repaired, and stops.
+    ///
+    /// Without self-healing, corruption stops the replica. It then also keeps no member file, and
+    /// does not record that its state has diverged or that its cluster is a duplicate.
+    pub self_healing: bool,
+    /// The maximum number of repairs within 24 hours, after which corruption stops the replica.
+    /// Defaults to 3. Repeated repairs are delayed by up to a minute.
+    pub repairs_per_day: u32,
+
+    /// The timeout of proposals and reads. Defaults to 5 s. On a slow network, it grows by five
+    /// times the increase of the [election timeout](crate::status::Status::election_timeout), up to
+    /// twice this value.
+    pub timeout: Duration,
+
+    /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
+    /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
+    /// it.
+    pub snapshot_bytes: RangeInclusive<usize>,
+    /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
+    /// limit. Durable state machines ignore it.
+    pub snapshot_entries: u64,
+    /// The total rate at which snapshots are sent, in bytes per second. Defaults to no limit.
+    pub snapshot_rate: Option<u64>,
+
+    /// The number of applied entries that the log retains for lagging replicas, subject to
+    /// [`retained_bytes`](Self::retained_bytes).
+    ///
+    /// If neither option is set, a replica with an in-memory state machine retains the log back to
+    /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64
+    /// MiB, whichever is less.
+    pub retained_entries: Option<u64>,
+    /// The total size of the applied entries that the log retains, in bytes, subject to
+    /// [`retained_entries`](Self::retained_entries).
+    pub retained_bytes: Option<u64>,
+    /// The size of the additional log that a leader retains for a follower that is catching up, so
+    /// that the follower needs no further snapshot. Defaults to 1 GiB.
+    pub catch_up_bytes: u64,
+
+    /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
+    /// [`Busy`](crate::error::Unavailable::Busy). Defaults to 64 MiB. Use the same value on all
+    /// replicas.
+    pub uncommitted_bytes: usize,
+    /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
+    pub cache_bytes: usize,
+    /// The size of a file of the built-in write-ahead log, in bytes. Some files are always
+    /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness.
+    pub segment_bytes: Option<u64>,
+
+    /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
+    /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
+    pub digest_interval: Duration,
+
+    /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
+    /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
+    /// value on all replicas.
+    ///
+    /// Leases are safe only if clock drift stays within [`clock_drift`](Self::clock_drift), which
+    /// is not guaranteed on virtual machines that can be paused.
+    pub lease_duration: Option<Duration>,
+    /// The maximum drift between two clocks during one lease. Defaults to 10 ms.
+    pub clock_drift: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        let (engine, applier) = (EngineConfig::default(), ApplierConfig::default());
+        Self {
+            token: String::new(),
+            witnesses: Vec::new(),
+            cluster_id: None,
+            self_healing: true,
+            repairs_per_day: 3,
+            timeout: engine.timeout,
+            snapshot_bytes: applier.snapshot_bytes.0..=applier.snapshot_bytes.1,
+            snapshot_entries: applier.snapshot_entries,
+            snapshot_rate: engine.snapshot_rate,
+            retained_entries: None,
+            retained_bytes: None,
+            catch_up_bytes: engine.max_held_bytes,
+            uncommitted_bytes: engine.max_proposal_bytes,
+            cache_bytes: 32 << 20,
+            segment_bytes: None,
+            digest_interval: engine.digest_interval,
+            lease_duration: None,
+            clock_drift: Duration::from_millis(10),
+        }
+    }
+}
+
+impl Config {
+    pub(crate) fn configure(
+        &self,
+        is_durable: bool,
+        raft: &mut RaftConfig,
+        engine: &mut EngineConfig,
+        applier: &mut ApplierConfig,
+    ) {
+        let drift = self.clock_drift;
+        raft.leases = self.lease_duration.map(|longest| Leases { longest, drift });
+        raft.max_uncommitted_bytes = self.uncommitted_bytes;
+        raft.max_cache_bytes = self.cache_bytes;
+        engine.timeout = self.timeout;
+        engine.max_held_bytes = self.catch_up_bytes;
+        engine.snapshot_rate = self.snapshot_rate;
+        engine.max_proposal_bytes = self.uncommitted_bytes;
+        engine.digest_interval = self.digest_interval;
+        if self.retained_entries.or(self.retained_bytes).is_some() {
+            engine.keeps_tail_before_snapshots = true;
+            engine.tail_entries = self.retained_entries.unwrap_or(u64::MAX);
+            engine.tail_bytes = self.retained_bytes.unwrap_or(u64::MAX);
+        }
+        applier.snapshot_bytes = self.snapshot_bytes.clone().into_inner();
+        applier.snapshot_entries = self.snapshot_entries;
+        if is_durable {
+            // The applier checks the durable position at least this often.
+            applier.snapshot_entries = engine.tail_entries;
+            let bytes = engine.tail_bytes.try_into().unwrap_or(usize::MAX);
+            applier.snapshot_bytes = (bytes, bytes);
+        }
+    }
+}

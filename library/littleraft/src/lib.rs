@@ -99,7 +99,6 @@ mod latch;
 mod leadership;
 mod lifecycle;
 mod members;
-mod options;
 #[cfg(feature = "testing")]
 mod partition;
 mod random;

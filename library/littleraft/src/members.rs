@@ -305,7 +305,7 @@ impl MemberRules {
         if members.iter().all(|member| member.witness) {
             return Err(StartError::Config(
                 "all members are witnesses, so none can become leader; leave at least one, \
-                 preferably two, out of `BootstrapOptions::witnesses`"
+                 preferably two, out of `Config::witnesses`"
                     .into(),
             ));
         }

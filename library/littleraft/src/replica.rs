@@ -30,7 +30,7 @@ const NO_SESSIONS: &str = "sessions require the state machine to define `RESPONS
 /// A handle to a running replica of the state machine `M`.
 ///
 /// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
-/// [repair](crate::Builder::repair).
+/// [repair](crate::config::Config::self_healing).
 ///
 /// The replica stops when [`stop`](Self::stop) is called or the last handle is dropped. Dropping
 /// does not wait for the shutdown to complete. Call `stop` and wait for it before you reuse the
@@ -186,7 +186,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// Returns an error if no leader confirms the read within the
-    /// [timeout](crate::config::Options::timeout), or if the replica is overloaded or stopped. It
+    /// [timeout](crate::config::Config::timeout), or if the replica is overloaded or stopped. It
     /// is always safe to retry a read.
     pub fn read<T: Send + 'static>(
         &self,
@@ -316,7 +316,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Takes a snapshot of the applied state, and returns its index once it is durable.
     ///
     /// This is rarely needed, because a replica takes snapshots automatically as its log
-    /// [grows](crate::config::Options::snapshot_bytes).
+    /// [grows](crate::config::Config::snapshot_bytes).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -342,7 +342,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Resolves once the replica has entered its cluster, or has begun a
-    /// [repair](crate::Builder::repair) that must wait for other members. It may have no leader
+    /// [repair](crate::config::Config::self_healing) that must wait for other members. It may have no leader
     /// yet. A new cluster needs all its initial members, so start them before you wait.
     ///
     /// Until then, [`Status::joining`] shows what the replica is waiting for, and requests wait as

@@ -13,7 +13,7 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 /// keeps entries only until enough full replicas have synced them, and becomes the leader only to
 /// replicate entries that no other replica has. It cannot propose commands or serve reads.
 ///
-/// List the initial witnesses in [`BootstrapOptions`](crate::config::BootstrapOptions), or add one
+/// List the initial witnesses in [`Config`](crate::config::Config::witnesses), or add one
 /// with [`MemberChange::add_witness`](crate::cluster::MemberChange::add_witness). A witness cannot
 /// be converted to a full replica, or vice versa.
 ///
@@ -25,18 +25,20 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 /// # use littleraft::storage::MemoryStorage;
 /// # let hub = MemoryCluster::new();
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
+/// let mut config = littleraft::config::Config::default();
+/// # config = patient();
+/// config.witnesses = vec![3.into()];
 /// let start = |id: u64| {
 ///     Replica::builder(id)
 ///         .members(members)
-///         .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
+///         .config(config.clone())
 /// #       .storage(MemoryStorage::new()).cluster(hub.link(id))
-/// #       .options(|options| options.timeout = std::time::Duration::from_secs(60))
 ///         .start(Counter::default)
 /// };
 /// let (first, second) = (start(1)?, start(2)?);
 /// let witness = Replica::builder(3)
 ///     .members(members)
-///     .bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])
+///     .config(config)
 /// #   .storage(MemoryStorage::new()).cluster(hub.link(3))
 ///     .start_witness()?;
 /// assert_eq!(first.propose(1).wait()?, 1);

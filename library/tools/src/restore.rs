@@ -65,7 +65,7 @@ impl Restoration {
         }
     }
 
-    /// Sets the [token](littleraft::config::BootstrapOptions::token) that the replica will be
+    /// Sets the [token](littleraft::config::Config::token) that the replica will be
     /// started with. To restore the same backup with the same members again, use a different token.
     pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
         self.token = token.into();

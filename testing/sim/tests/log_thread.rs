@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use littleraft::Replica;
 use littleraft::cluster::MemoryCluster;
-use littleraft::config::Timing;
+use littleraft::config::{Config, Timing};
 use littleraft::error::StorageError;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
@@ -81,11 +81,13 @@ fn entries_are_not_durable_before_their_write_returns() {
     let hub = MemoryCluster::new();
     let storages = [(); 3].map(|()| PausingStorage::default());
     let replicas = [1, 2, 3].map(|id| {
+        let mut config = Config::default();
+        config.timeout = TIMEOUT;
         Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .storage(storages[id as usize - 1].clone())
             .cluster(hub.link(id))
-            .options(|options| options.timeout = TIMEOUT)
+            .config(config)
             .start(Histogram::default)
             .expect("replica should start")
     });

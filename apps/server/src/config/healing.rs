@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use littleraft::cluster::Member;
-use littleraft::config::RepairOptions;
 use littleraft::error::StartError;
 use littleraft_cli::times::seconds;
 use littleraft_tools::inspect::former_member;
@@ -34,14 +33,6 @@ pub struct RepairArgs {
 }
 
 impl RepairArgs {
-    /// Converts the flags to the library's options.
-    pub(super) fn options(&self) -> RepairOptions {
-        let mut options = RepairOptions::default();
-        options.enabled = self.self_healing;
-        options.repairs_per_day = self.repairs_per_day;
-        options
-    }
-
     /// Returns this member's entry in the member file, or `None` if self-healing is disabled.
     pub(super) fn former_member(&self, data_dir: &Path) -> Result<Option<Member>, StartError> {
         if self.self_healing {

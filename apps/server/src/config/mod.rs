@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use littleraft::cluster::ReplicaId;
-use littleraft::config::{RepairOptions, Tls};
+use littleraft::config::Tls;
 use littleraft_archive::args::WriteArgs;
 use littleraft_archive::{Archive, Settings};
 use littleraft_cli::times::seconds;
@@ -289,8 +289,8 @@ pub struct Config {
     pub initial_members: Vec<InitialMember>,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The self-healing options.
-    pub healing: RepairOptions,
+    /// The self-healing flags.
+    pub healing: RepairArgs,
     /// The interval between scrubs of the store, or `None` if scrubbing is disabled.
     pub scrub_interval: Option<Duration>,
     /// The interval between the checkpoints of a lease, or `None` if they are disabled.
@@ -409,7 +409,7 @@ impl Config {
             is_witness: args.witness,
             initial_members,
             data_dir,
-            healing: args.healing.options(),
+            healing: args.healing.clone(),
             scrub_interval: args.healing.scrub_interval(),
             lease_checkpoints: (args.experimental_enable_lease_checkpoint
                 || args.unused.checkpoints_leases)

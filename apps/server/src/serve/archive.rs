@@ -1,10 +1,10 @@
-//! Archive support: log retention, the check before a bootstrap, and the archiver.
+//! Archive support: the check before a bootstrap, and the archiver.
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use apps_common::{ArchiveHandle, RestoreCommand, raise_log_retention};
+use apps_common::{ArchiveHandle, RestoreCommand};
 use littleraft::{Builder, Replica};
 use littleraft_archive::Staging;
 
@@ -16,14 +16,14 @@ use crate::store::Store;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// If an archive is configured, increases log retention, and prevents the bootstrap of an empty
-/// cluster while the archive may have data.
+/// If an archive is configured, prevents the bootstrap of an empty cluster while the archive may
+/// have data.
 pub(super) fn attach(config: &Config, builder: Builder<Store>) -> Builder<Store> {
     let Some((archive, _)) = &config.archive else {
         return builder;
     };
     let command = restore_command(config);
-    archive.attach(raise_log_retention(builder), move || command.hint())
+    archive.attach(builder, move || command.hint())
 }
 
 fn restore_command(config: &Config) -> RestoreCommand {

@@ -12,6 +12,7 @@
 //! member starts again with it.
 
 use littleraft::cluster::ReplicaId;
+use littleraft::config::Config as ReplicaConfig;
 use littleraft::error::{JoinError, JoinRejection, StartError};
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
@@ -23,8 +24,13 @@ use crate::config::{
 };
 use crate::node::until;
 
-/// Sets the addresses, the token and the way in which the replica finds its cluster.
-pub(super) fn configure<M: RawStateMachine>(config: &Config, builder: Builder<M>) -> Builder<M> {
+/// Sets the addresses and the way in which the replica finds its cluster, and passes `settings` to
+/// the builder once they have the token and the witnesses.
+pub(super) fn configure<M: RawStateMachine>(
+    config: &Config,
+    mut settings: ReplicaConfig,
+    builder: Builder<M>,
+) -> Builder<M> {
     let all = config.initial_members.iter();
     let members = all.clone().map(|member| (member.id, &member.peer_address));
     let others = all.clone().filter(|member| member.id != config.id);
@@ -35,13 +41,12 @@ pub(super) fn configure<M: RawStateMachine>(config: &Config, builder: Builder<M>
         None => None,
     };
     let witnesses = all.filter(|member| member.is_witness);
-    let builder = builder.address(&config.peer_address).bootstrap(|options| {
-        options.witnesses.extend(witnesses.map(|member| member.id));
-        // `join` needs no token, so the default must not contradict the cluster's.
-        if join_at.is_none() || config.token != DEFAULT_TOKEN {
-            options.token.clone_from(&config.token);
-        }
-    });
+    settings.witnesses = witnesses.map(|member| member.id).collect();
+    // `join` needs no token, so the default must not contradict the cluster's.
+    if join_at.is_none() || config.token != DEFAULT_TOKEN {
+        settings.token.clone_from(&config.token);
+    }
+    let builder = builder.address(&config.peer_address).config(settings);
     match join_at {
         Some(addresses) => builder.join(addresses),
         None if config.joins => builder.members(members).idle(&config.peer_address),

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft::config::Timing;
+use littleraft::config::{Config as ReplicaConfig, Timing};
 use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
@@ -375,10 +375,23 @@ fn request_timeout(config: &Config) -> Duration {
     REQUEST_TIMEOUT + 2 * config.election_timeout
 }
 
+fn replica_config(config: &Config) -> ReplicaConfig {
+    let mut settings = ReplicaConfig::default();
+    settings.self_healing = config.healing.self_healing;
+    settings.repairs_per_day = config.healing.repairs_per_day;
+    settings.timeout = request_timeout(config);
+    settings.retained_entries = Some(config.snapshot_count);
+    settings.retained_bytes = Some(RETAINED_BYTES);
+    if config.archive.is_some() {
+        apps_common::raise_log_retention(&mut settings);
+    }
+    settings
+}
+
 fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
     let metrics = monitoring.metrics.clone();
     let builder = monitoring.recorder.attach(Replica::builder(config.id));
-    let mut builder = joining::configure(config, builder);
+    let mut builder = joining::configure(config, replica_config(config), builder);
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
     }
@@ -392,13 +405,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
     builder
         .data_dir(&config.data_dir)
         .state_dir(state_dir(&config.data_dir))
-        .repair(|repair| repair.clone_from(&config.healing))
         .timing(timing)
-        .options(|options| {
-            options.retained_entries = Some(config.snapshot_count);
-            options.retained_bytes = Some(RETAINED_BYTES);
-            options.timeout = request_timeout(config);
-        })
         .observer(move |event| metrics.on_event(event))
 }
 

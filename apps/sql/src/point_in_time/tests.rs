@@ -86,8 +86,11 @@ impl TestCluster {
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
         let factory = move || PausingMachine(Arc::clone(&shared), sender.clone());
-        let started = options_in(&dir.path().join("data"))
-            .start(Machine::CLUSTER_NAME, |builder| builder.start(factory));
+        let started = options_in(&dir.path().join("data")).start(
+            Machine::CLUSTER_NAME,
+            Default::default(),
+            |builder| builder.start(factory),
+        );
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut cluster = Self {
             hold: None,

@@ -11,9 +11,7 @@ fn leader_and_follower() -> [Replica<List>; 2] {
     let mut replicas = [1, 2].map(|id| {
         let builder = Replica::builder(id).members([(1, "1"), (2, "2")]);
         let builder = builder.cluster(hub.link(id)).storage(MemoryStorage::new());
-        let started = builder
-            .options(|options| options.timeout = TIMEOUT)
-            .start(List::default);
+        let started = builder.config(config()).start(List::default);
         started.expect("start")
     });
     replicas[0].propose("first".into()).wait().expect("propose");

@@ -34,7 +34,7 @@ impl Hosts {
             .members([(1, "a:1"), (2, "b:1"), (3, "c:1")])
             .cluster(self.hub.link(id))
             .storage(MemoryStorage::new())
-            .options(|options| options.timeout = TIMEOUT)
+            .config(config())
             .observer(move |event| {
                 if let Event::Warning(text) = event {
                     drop(sender.send(text.to_string()));
@@ -122,7 +122,7 @@ fn wiped_sole_initial_member_rejoins_the_members_that_joined_it() {
     let start = |id: u64, disk: &str| {
         let builder = Replica::builder(id)
             .cluster(hub.link(id))
-            .options(|options| options.timeout = TIMEOUT)
+            .config(config())
             .data_dir(dir.path().join(disk));
         let builder = match id {
             1 => builder.members([(1, "host:1")]),

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use littleraft::cluster::{Codec, MemoryCluster};
+use littleraft::config::Config;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Context, Replica};
@@ -42,6 +43,12 @@ const LAZY: Settings = Settings {
     max_lag: Duration::from_secs(3_600),
     ..QUICK
 };
+
+fn config() -> Config {
+    let mut config = Config::default();
+    config.timeout = TIMEOUT;
+    config
+}
 
 /// A command that does not raise the revision.
 const SETTING: &str = "setting";
@@ -98,9 +105,7 @@ struct Member {
 
 /// Returns a builder for a single-replica cluster, without a storage.
 fn alone<M: RawStateMachine>() -> Builder<M> {
-    let builder = Replica::builder(1)
-        .members([(1, "")])
-        .options(|options| options.timeout = TIMEOUT);
+    let builder = Replica::builder(1).members([(1, "")]).config(config());
     builder.cluster(MemoryCluster::new().link(1))
 }
 

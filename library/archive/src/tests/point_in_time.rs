@@ -18,7 +18,7 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
     let builders = [1, 2, 3].map(|id| {
         let builder = Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
-            .options(|options| options.timeout = TIMEOUT);
+            .config(config());
         builder.cluster(hub.link(id)).storage(MemoryStorage::new())
     });
     let three = Member::start_all(builders, &archive, settings);

@@ -106,7 +106,7 @@ fn other_members_restore_from_first_members_timeline() {
         let builder = Replica::builder(id)
             .members(members)
             .cluster(hub.link(id))
-            .options(|options| options.timeout = TIMEOUT);
+            .config(config());
         builder.data_dir(dir.path().join(id.to_string()))
     });
     let two = Member::start_all(builders, &archive, QUICK);

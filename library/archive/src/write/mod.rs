@@ -63,7 +63,7 @@ impl Archive {
     /// Once the store has recovered from a failure, the archiver catches up from the replica's log.
     /// If the log was compacted during the failure, the archive has a gap and resumes with a
     /// snapshot. To avoid such gaps with a durable state machine, [retain more
-    /// entries](littleraft::config::Options::retained_entries) than the default.
+    /// entries](littleraft::config::Config::retained_entries) than the default.
     ///
     /// # Errors
     /// Returns an error if a thread cannot be spawned.

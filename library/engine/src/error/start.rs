@@ -130,7 +130,7 @@ fn role_hint(is_witness: bool) -> &'static str {
         "is a witness and cannot have a state machine; start it with `start_witness`"
     } else {
         "is not a witness; start it with its state machine, or list it in \
-         `BootstrapOptions::witnesses` on every replica of a new cluster"
+         `Config::witnesses` on every replica of a new cluster"
     }
 }
 

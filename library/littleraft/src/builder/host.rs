@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         }
         let dir = self.settings.chosen_data_dir();
         let default = M::Kind::IS_WITNESS.then_some(WITNESS_SEGMENT_BYTES);
-        Box::new(match self.settings.options.segment_bytes.or(default) {
+        Box::new(match self.settings.config.segment_bytes.or(default) {
             Some(bytes) => WalStorage::with_segments(dir, bytes),
             None => WalStorage::new(dir),
         })
@@ -74,7 +74,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
         let (mut engine, mut applier) = (settings.engine, ApplierConfig::default());
         let is_durable = M::Kind::last_persisted(&machine).is_some();
         settings
-            .options
+            .config
             .configure(is_durable, &mut config, &mut engine, &mut applier);
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
         let max_message_bytes = self.cluster.max_message_bytes() / 2;
@@ -111,14 +111,14 @@ impl<M: RawStateMachine> Builder<M> {
         Settings {
             id: self.id,
             address: self.own_address(),
-            token: self.bootstrap.token.clone(),
+            token: self.config.token.clone(),
             mode: self.mode,
             members: self.members.clone(),
             join_at: self.join_at.clone(),
-            cluster: self.bootstrap.cluster_id,
+            cluster: self.config.cluster_id,
             imports: self.imports,
             check: self.bootstrap_check.clone(),
-            timeout: self.options.timeout,
+            timeout: self.config.timeout,
         }
     }
 }

@@ -16,7 +16,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// [`members`](Self::members) or [`join`](Self::join).
     ///
     /// The replica waits until it is [initialized](Replica::initialize), or until a cluster with
-    /// the same [token](crate::config::BootstrapOptions::token) [adds](Replica::change_members) its
+    /// the same [token](crate::config::Config::token) [adds](Replica::change_members) its
     /// id and address. Until then, it does not vote, and requests wait as they do for a leader.
     /// A replica that already belongs to a cluster resumes as its member, even if it has lost its
     /// data.

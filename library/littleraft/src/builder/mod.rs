@@ -27,11 +27,10 @@ use littleraft_wal::{Disk, RealDisk};
 
 use self::driver::Driver;
 use crate::cancel::Cancellation;
+use crate::config::Config;
 use crate::members::{MemberRules, bad_address, to_members};
-use crate::options::{BootstrapOptions, Options};
 #[cfg(feature = "testing")]
 use crate::partition::Partition;
-use crate::repair::RepairOptions;
 use crate::replica::Replica;
 use crate::runtime::{Runtime, RuntimeSettings};
 use crate::status::Status;
@@ -60,11 +59,9 @@ pub struct Builder<M> {
     join_at: Vec<String>,
     /// The advertised address, which may differ from the one in the membership.
     address: Option<String>,
-    bootstrap: BootstrapOptions,
     bootstrap_check: Option<BootstrapCheck>,
-    options: Options,
+    config: Config,
     data_dir: Option<PathBuf>,
-    repair_options: RepairOptions,
     state_dir: Option<PathBuf>,
     imports: bool,
     before_repair: Option<Box<dyn FnMut() + Send>>,
@@ -98,11 +95,9 @@ impl<M: RawStateMachine> Builder<M> {
             mode: Mode::Bootstrap,
             join_at: Vec::new(),
             address: None,
-            bootstrap: BootstrapOptions::default(),
             bootstrap_check: None,
-            options: Options::default(),
+            config: Config::default(),
             data_dir: None,
-            repair_options: RepairOptions::default(),
             state_dir: None,
             imports: false,
             before_repair: None,
@@ -251,27 +246,9 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Changes limits and other settings that rarely need tuning.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let builder = builder();
-    /// let replica = builder
-    ///     .options(|options| options.timeout = std::time::Duration::from_secs(30))
-    ///     .start(Counter::default)?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
-        change(&mut self.options);
-        self
-    }
-
-    /// Changes how the replica bootstraps or joins a cluster, in the same way as
-    /// [`options`](Self::options).
-    pub fn bootstrap(mut self, change: impl FnOnce(&mut BootstrapOptions)) -> Self {
-        change(&mut self.bootstrap);
+    /// Sets the limits and other rarely changed settings, replacing any earlier [`Config`].
+    pub fn config(mut self, config: Config) -> Self {
+        self.config = config;
         self
     }
 
@@ -291,7 +268,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
-    /// The replica then does not [repair](Self::repair) corruption, and logs a warning about that
+    /// The replica then does not [repair](Config::self_healing) corruption, and logs a warning about that
     /// at startup. It also has no member file.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
@@ -370,7 +347,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// moves the directory aside, calls `open` again and catches up from the other replicas.
     /// Any other error leaves the directory untouched.
     ///
-    /// `open` is also called after each [repair](Self::repair) of a running replica, once the
+    /// `open` is also called after each [repair](Config::self_healing) of a running replica, once the
     /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
     /// code must first close the state's files.
     ///
@@ -440,7 +417,7 @@ impl<M: RawStateMachine> Builder<M> {
     fn rules(&self) -> MemberRules {
         MemberRules {
             has_hosts: self.cluster.is_none(),
-            witnesses: self.bootstrap.witnesses.clone(),
+            witnesses: self.config.witnesses.clone(),
         }
     }
 
@@ -469,7 +446,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// Returns a runtime without an engine.
     fn create_runtime(&self, max_message_bytes: usize) -> Arc<Runtime<M>> {
         let settings = RuntimeSettings {
-            timeout: self.options.timeout,
+            timeout: self.config.timeout,
             chunk_bytes: self.chunk_bytes(max_message_bytes),
             stopping: self.stopping.clone(),
             #[cfg(feature = "testing")]
@@ -491,7 +468,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// sent often, and the transfer is not mistaken for a stalled transfer.
     fn chunk_bytes(&self, max_message_bytes: usize) -> usize {
         let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
-        let rate = self.options.snapshot_rate;
+        let rate = self.config.snapshot_rate;
         let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
         let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
         chunk_bytes.min(max_message_bytes / 2)

@@ -12,7 +12,6 @@
 mod error;
 mod local;
 mod member_file;
-mod options;
 mod quarantine;
 mod writer;
 
@@ -25,7 +24,6 @@ use littleraft_wal::{Disk, RealDisk};
 
 pub use self::error::RepairError;
 pub use self::member_file::MemberFile;
-pub use self::options::RepairOptions;
 pub use self::writer::MemberFileWriter;
 
 /// The subdirectory of the data directory that holds the old data until a repair completes.
@@ -44,8 +42,8 @@ pub struct Repairer {
     pub dir: PathBuf,
     /// The directory of a durable state machine, which a repair moves aside.
     pub state: PathBuf,
-    /// The limits.
-    pub options: RepairOptions,
+    /// The maximum number of repairs within 24 hours.
+    pub repairs_per_day: u32,
 }
 
 impl Repairer {
@@ -62,7 +60,7 @@ impl Repairer {
             disk,
             state: dir.join("state"),
             dir,
-            options: RepairOptions::default(),
+            repairs_per_day: u32::MAX,
         }
     }
 

@@ -96,10 +96,10 @@ impl Repairer {
         now: Duration,
     ) -> Result<Duration, RepairError> {
         let count = file.recent_repairs(now).count() as u32;
-        if count >= self.options.repairs_per_day {
+        if count >= self.repairs_per_day {
             return Err(RepairError::TooOften(count));
         }
-        let used = f64::from(count) / f64::from(self.options.repairs_per_day);
+        let used = f64::from(count) / f64::from(self.repairs_per_day);
         let backoff = BACKOFF_MAX.mul_f64(used * used);
         let rest = |it: &RepairRecord| backoff.saturating_sub(now.abs_diff(it.started_at));
         Ok(file.recent_repairs(now).map(rest).max().unwrap_or_default())

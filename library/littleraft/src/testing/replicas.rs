@@ -12,6 +12,7 @@ use littleraft_engine::memory_storage::MemoryStorage;
 use littleraft_engine::raw::{InMemory, RawStateMachine};
 
 use super::{Violation, violation};
+use crate::config::Config;
 use crate::raw::Encoding;
 use crate::{Builder, Cluster, Replica};
 
@@ -30,10 +31,12 @@ pub(super) fn check<C: Cluster>(
     mut connect: impl FnMut(ReplicaId) -> C,
 ) -> Result<(), Violation> {
     let mut builder = |id: u64| {
+        let mut config = Config::default();
+        config.snapshot_entries = 10;
         Replica::builder(id)
             .storage(MemoryStorage::new())
             .cluster(connect(ReplicaId(id)))
-            .options(|options| options.snapshot_entries = 10)
+            .config(config)
     };
     let members = [(1, addresses[0]), (2, addresses[1])];
     let first = start(builder(1).members(members), COMMITS)?;

@@ -15,7 +15,8 @@ use littleraft_wal::{Disk, RealDisk};
 
 use super::store::{Mode, Store};
 use super::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, test_builder, timing, until,
+    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, test_builder, test_config,
+    timing, until,
 };
 
 /// The first command of a cluster, whose text is used to locate it in the log and in snapshots.
@@ -288,11 +289,11 @@ fn flip_a_bit(path: &Path) -> io::Result<()> {
 }
 
 pub fn with_token<M: RawStateMachine>(builder: Builder<M>, token: &str) -> Builder<M> {
-    builder.bootstrap(|bootstrap| bootstrap.token = token.into())
+    builder.config(test_config(|config| config.token = token.into()))
 }
 
 pub fn with_short_timeout<M: RawStateMachine>(builder: Builder<M>) -> Builder<M> {
-    builder.options(|options| options.timeout = SHORT_TIMEOUT)
+    builder.config(test_config(|config| config.timeout = SHORT_TIMEOUT))
 }
 
 /// Waits until the status satisfies `condition`. Panics with the status if the replica stops

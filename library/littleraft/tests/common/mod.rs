@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use littleraft::cluster::{MemoryCluster, ReplicaId};
-use littleraft::config::Timing;
+use littleraft::config::{Config, Timing};
 use littleraft::error::StartError;
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::Committed;
@@ -34,7 +34,15 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns a builder whose request timeout is long enough for several elections on a busy host.
 pub fn test_builder<M: RawStateMachine>(id: u64) -> Builder<M> {
     omit_backtraces_of_injected_panics();
-    Replica::builder(id).options(|options| options.timeout = TIMEOUT / 2)
+    Replica::builder(id).config(test_config(|_| {}))
+}
+
+/// Returns the configuration of [`test_builder`], with the changes that `change` makes.
+pub fn test_config(change: impl FnOnce(&mut Config)) -> Config {
+    let mut config = Config::default();
+    config.timeout = TIMEOUT / 2;
+    change(&mut config);
+    config
 }
 
 /// Printing a backtrace takes seconds on a busy host, and blocks all other panicking threads.

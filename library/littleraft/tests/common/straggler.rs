@@ -12,7 +12,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 
 use super::proxy::Proxy;
-use super::{Dir, Journal, Watchdog, members, outcome, test_builder, timing, until};
+use super::{Dir, Journal, Watchdog, members, outcome, test_builder, test_config, timing, until};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
@@ -48,14 +48,14 @@ impl TestCluster {
         let builder = test_builder::<M>(id)
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
-            .options(|options| {
-                (options.snapshot_entries, options.retained_entries) = (20, Some(20))
-            })
-            // Retain no log for lagging followers. Otherwise, a new leader would assume that the
-            // lagging replica is reachable and postpone compaction.
-            .options(|options| options.catch_up_bytes = 0)
-            .options(|options| options.snapshot_rate = Some(2 * STATE_BYTES))
-            .options(|options| options.cache_bytes = 1 << 20);
+            .config(test_config(|config| {
+                (config.snapshot_entries, config.retained_entries) = (20, Some(20));
+                // Retain no log for lagging followers. Otherwise, a new leader would assume that the
+                // lagging replica is reachable and postpone compaction.
+                config.catch_up_bytes = 0;
+                config.snapshot_rate = Some(2 * STATE_BYTES);
+                config.cache_bytes = 1 << 20;
+            }));
         let builder = match id {
             STRAGGLER => builder
                 .members(self.members.clone())

@@ -17,7 +17,7 @@ use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 use crate::common::hosts::await_status;
 use crate::common::{
     Dir, Journal, TIMEOUT, Watchdog, await_entry, await_start, members, outcome, stop,
-    test_builder, timing, until,
+    test_builder, test_config, timing, until,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -124,7 +124,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             "join a different cluster",
             &|| {
                 wait(
-                    join(4, first).bootstrap(|bootstrap| bootstrap.cluster_id = Some(7)),
+                    join(4, first).config(test_config(|config| config.cluster_id = Some(7))),
                     "another cluster",
                 )
             },

@@ -11,7 +11,7 @@ use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, commands, with_short_timeout,
     with_token,
 };
-use crate::common::{Journal, await_entry, outcome, stop, until};
+use crate::common::{Journal, await_entry, outcome, stop, test_config, until};
 
 #[test]
 fn bootstrap_waits_for_all_initial_members() {
@@ -38,7 +38,9 @@ fn different_settings_block_the_bootstrap_until_they_are_corrected() {
     let mistakes: [fn(&Hosts) -> Builder<Journal>; 3] = [
         |hosts| with_token(hosts.initial(2, 3), "other"),
         |hosts| hosts.initial(2, 4),
-        |hosts| (hosts.initial(2, 3)).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()]),
+        |hosts| {
+            (hosts.initial(2, 3)).config(test_config(|config| config.witnesses = vec![3.into()]))
+        },
     ];
     for mistake in mistakes {
         let hosts = Hosts::new();

@@ -14,7 +14,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_engine::{Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Dir, outcome, short_timing, stop, test_builder, until};
+use crate::common::{Dir, outcome, short_timing, stop, test_builder, test_config, until};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -95,8 +95,9 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
     let (dir, hub) = (Dir::new("query-panic"), MemoryCluster::new());
-    let builder =
-        builder(&dir, &hub).options(|options| options.digest_interval = Duration::from_millis(20));
+    let builder = builder(&dir, &hub).config(test_config(|config| {
+        config.digest_interval = Duration::from_millis(20)
+    }));
     let replica = builder.start(App::default).unwrap();
     assert_eq!(outcome(replica.query_leader("")), Err(ReadError::Panicked));
 

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 
 use self::transport::Http;
-use crate::common::{Journal, TIMEOUT, members, until};
+use crate::common::{Journal, TIMEOUT, members, test_config, until};
 
 /// The transport together with the application's HTTP server, which outlives it.
 struct Service {
@@ -80,7 +80,7 @@ fn example_transport_reports_crashed_and_unreachable_peers() {
             .members(members.clone())
             .storage(MemoryStorage::new())
             .cluster(service)
-            .options(|options| options.timeout = TIMEOUT)
+            .config(test_config(|config| config.timeout = TIMEOUT))
             .observer(move |event| {
                 if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(leader))) = event {
                     let _ = sender.send(*leader);

@@ -13,7 +13,7 @@ use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::MemoryStorage;
 use littleraft::{Context, Replica};
 
-use crate::common::{Watchdog, outcome, test_builder, timing, until};
+use crate::common::{Watchdog, outcome, test_builder, test_config, timing, until};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.
@@ -77,7 +77,7 @@ impl TestCluster {
                 .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
                 .observer(hear)
-                .options(|options| options.digest_interval = INTERVAL);
+                .config(test_config(|config| config.digest_interval = INTERVAL));
             builder
                 .start(crate::common::prepared(Sum(state.clone())))
                 .expect("replica should start")

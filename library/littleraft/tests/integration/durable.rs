@@ -10,8 +10,8 @@ use littleraft::{Builder, Replica};
 use littleraft_tools::recover::inspect_cluster;
 
 use crate::common::{
-    Dir, Journal, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, timing,
-    until,
+    Dir, Journal, Watchdog, await_entry, await_start, members, outcome, stop, test_builder,
+    test_config, timing, until,
 };
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
@@ -61,7 +61,7 @@ fn restart_restores_snapshot_and_replays_log() {
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .options(|options| options.snapshot_entries = 20)
+            .config(test_config(|config| config.snapshot_entries = 20))
             .start(Journal::default)
             .and_then(await_start)
             .expect("replica should start")
@@ -108,7 +108,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     let members = members(1);
     let start = || {
         builder(1, &members, &dir.0)
-            .options(|options| options.snapshot_entries = 20)
+            .config(test_config(|config| config.snapshot_entries = 20))
             .start(Journal::default)
             .and_then(await_start)
     };
@@ -181,8 +181,8 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     let _watchdog = Watchdog::new();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
     let start = |cluster: &Dir, members: &[(u64, String)]| {
-        let builder =
-            builder(1, members, &cluster.0).options(|options| options.snapshot_entries = 20);
+        let builder = builder(1, members, &cluster.0)
+            .config(test_config(|config| config.snapshot_entries = 20));
         builder.start(Journal::default).and_then(await_start)
     };
     let (ours, theirs) = (members(1), members(1));
@@ -294,15 +294,17 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             "member 2 has an invalid address \"0.0.0.0:7002\"",
         ),
         (
-            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = [1, 2].map(Into::into).into()),
+            of(&two).config(test_config(|config| {
+                config.witnesses = [1, 2].map(Into::into).into()
+            })),
             "all members are witnesses",
         ),
         (
-            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![1.into()]),
+            of(&two).config(test_config(|config| config.witnesses = vec![1.into()])),
             "start it with `start_witness`",
         ),
         (
-            of(&two).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()]),
+            of(&two).config(test_config(|config| config.witnesses = vec![3.into()])),
             "replica 3 is not among the members",
         ),
         (

@@ -16,7 +16,9 @@ use littleraft_core::{Config, Member, Membership, Now};
 use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, await_entry, outcome, stop, test_builder, timing, until};
+use crate::common::{
+    Dir, Watchdog, await_entry, outcome, stop, test_builder, test_config, timing, until,
+};
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
@@ -28,8 +30,10 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
         test_builder::<Counter>(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .timing(timing())
-            .options(|options| options.retained_entries = Some(100))
-            .options(|options| options.cache_bytes = 1 << 20)
+            .config(test_config(|config| {
+                config.retained_entries = Some(100);
+                config.cache_bytes = 1 << 20;
+            }))
             .storage(logs[id as usize - 1].clone())
             .cluster(hub.link(id))
             .start_any(crate::common::prepared(Counter {
@@ -111,7 +115,7 @@ fn durable_state_machine_restarts_after_compaction() {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
-            .options(|options| options.retained_bytes = Some(1 << 20))
+            .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
             .storage(WalStorage::new(&dir.0))
             .cluster(MemoryCluster::new().link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
@@ -152,7 +156,7 @@ fn durable_state_machine_respects_retained_bytes() {
     let replica = test_builder::<Counter>(1)
         .members([(1, "")])
         .timing(timing())
-        .options(|options| options.retained_bytes = Some(1 << 20))
+        .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
         .storage(storage.clone())
         .cluster(MemoryCluster::new().link(1))
         .start_any(crate::common::prepared(Counter::open(&Disk::default())))

@@ -4,7 +4,7 @@ use littleraft::error::ReadError;
 use littleraft::request::ProposeOptions;
 use littleraft::storage::EntryKind;
 
-use crate::common::{TestCluster, outcome, until};
+use crate::common::{TestCluster, outcome, test_config, until};
 
 #[test]
 fn follower_exports_applied_commands_in_order() {
@@ -60,7 +60,7 @@ fn export_of_a_compacted_entry_fails() {
 #[test]
 fn retention_keeps_entries_that_snapshots_cover() {
     let cluster = TestCluster::with(1, |builder| {
-        builder.options(|options| options.retained_entries = Some(10))
+        builder.config(test_config(|config| config.retained_entries = Some(10)))
     });
     let index = write_and_compact(&cluster);
     assert_eq!(first_exported(&cluster, index), Ok(index));

@@ -19,7 +19,7 @@ use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
 
-use crate::common::{Dir, Watchdog, outcome, response, stop, test_builder, until};
+use crate::common::{Dir, Watchdog, outcome, response, stop, test_builder, test_config, until};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -60,7 +60,7 @@ const MESSAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/mess
 fn builder(dir: &Path) -> Builder<Journal> {
     test_builder(1)
         .members([(1, "one:7001")])
-        .bootstrap(|bootstrap| bootstrap.token = "kept".into())
+        .config(test_config(|config| config.token = "kept".into()))
         .data_dir(dir)
         .cluster(MemoryCluster::new().link(1))
 }
@@ -70,10 +70,11 @@ fn builder(dir: &Path) -> Builder<Journal> {
 fn write_directory_fixture() {
     let dir = Dir::new("fixture");
     let start = || {
-        let builder = builder(&dir.0).options(|options| {
-            options.segment_bytes = Some(4096);
-            options.digest_interval = Duration::from_millis(10);
-        });
+        let builder = builder(&dir.0).config(test_config(|config| {
+            config.token = "kept".into();
+            config.segment_bytes = Some(4096);
+            config.digest_interval = Duration::from_millis(10);
+        }));
         builder.start(Journal::default).expect("starts")
     };
     let mut replica = start();

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use littleraft::cluster::MemberChange;
-use littleraft::config::{BootstrapOptions, Options};
 use littleraft::error::{JoinError, JoinRejection, StartError, StopReason};
 use littleraft::{Builder, Replica};
 
@@ -13,7 +12,7 @@ use crate::common::hosts::{
     Hosts, await_rejection, await_status, await_voters, commands, with_token,
 };
 use crate::common::store::{Mode, Store, total};
-use crate::common::{Journal, TIMEOUT, await_entry, copy_dir, outcome, stop, until};
+use crate::common::{Journal, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, until};
 
 /// Bootstraps a cluster of three, with an imported total of 100.
 fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
@@ -194,8 +193,8 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
     store.write().unwrap();
 
     let [first, second, third] = [1, 2, 3].map(|id| {
-        let options = |options: &mut Options| options.digest_interval = Duration::from_millis(100);
-        hosts.start_store(hosts.initial(id, 3).options(options))
+        let config = test_config(|config| config.digest_interval = Duration::from_millis(100));
+        hosts.start_store(hosts.initial(id, 3).config(config))
     });
     // Each command starts a new comparison, which cancels an incomplete one, so they must be rare.
     let reason = until("the stop", || {
@@ -231,9 +230,9 @@ fn sole_member_without_its_log_needs_an_import() {
 #[test]
 fn witness_cluster_is_recovered_from_the_only_state() {
     let hosts = Hosts::new();
-    let witnesses = |bootstrap: &mut BootstrapOptions| bootstrap.witnesses = vec![3.into()];
-    let full = |id| hosts.start_store(hosts.initial(id, 3).bootstrap(witnesses));
-    let witness = hosts.start_witness(hosts.initial(3, 3).bootstrap(witnesses));
+    let witnesses = || test_config(|config| config.witnesses = vec![3.into()]);
+    let full = |id| hosts.start_store(hosts.initial(id, 3).config(witnesses()));
+    let witness = hosts.start_witness(hosts.initial(3, 3).config(witnesses()));
     let replicas = [1, 2].map(full);
     assert_eq!(outcome(replicas[0].propose(1)), Ok(1));
     await_entry(&witness);

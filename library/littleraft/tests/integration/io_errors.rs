@@ -14,7 +14,7 @@ use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Dir, Watchdog, outcome, stop, test_builder, timing, until};
+use crate::common::{Dir, Watchdog, outcome, stop, test_builder, test_config, timing, until};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -109,9 +109,10 @@ impl Host {
 
     fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
         let builder = test_builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
-        let builder = builder
-            .options(|options| options.retained_entries = Some(10))
-            .options(|options| options.cache_bytes = 1 << 20);
+        let builder = builder.config(test_config(|config| {
+            config.retained_entries = Some(10);
+            config.cache_bytes = 1 << 20;
+        }));
         self.start(builder.cluster(network.link(id)))
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{fs, mem};
 
 use littleraft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId};
+use littleraft::config::Config;
 use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
@@ -16,9 +17,10 @@ use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Cluster, Context, Replica};
 
-use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters, with_short_timeout};
+use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters};
 use crate::common::{
-    Dir, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, test_config,
+    timing, until,
 };
 
 const FIRST: &str = "the first command";
@@ -171,6 +173,14 @@ impl DurableStateMachine for Tally {
     }
 }
 
+/// Returns a configuration in which a lagging replica soon needs a snapshot.
+fn short_log(change: fn(&mut Config)) -> Config {
+    test_config(|config| {
+        (config.catch_up_bytes, config.retained_entries) = (0, Some(100));
+        change(config);
+    })
+}
+
 type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
 
 /// A cluster of three replicas. The tests use `probe` to inject faults into the third replica.
@@ -213,8 +223,7 @@ impl Three {
         let builder = test_builder(id)
             .members(self.members.clone())
             .data_dir(self.dir.0.join(id.to_string()))
-            .options(|options| options.catch_up_bytes = 0)
-            .options(|options| options.retained_entries = Some(100))
+            .config(short_log(|_| {}))
             .timing(timing());
         (self.adjust)(id, builder).start_durable(move |dir| Tally::open(dir, &probe))
     }
@@ -417,7 +426,7 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
 #[test]
 fn requests_time_out_during_a_blocked_repair() {
     let three = Three::with("live-rejects", |id, builder| match id {
-        3 => with_short_timeout(builder),
+        3 => builder.config(short_log(|config| config.timeout = SHORT_TIMEOUT)),
         _ => builder,
     });
     three.begin_blocked_repair();
@@ -547,7 +556,7 @@ fn panic_is_not_repaired() {
 #[test]
 fn corruption_stops_replica_if_repair_is_not_allowed() {
     let mut three = Three::with("live-limit", |_, builder| {
-        builder.repair(|repair| repair.repairs_per_day = 0)
+        builder.config(short_log(|config| config.repairs_per_day = 0))
     });
     let assert_stops = |three: &Three| {
         three
@@ -559,7 +568,8 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
     };
     assert_stops(&three);
     stop(three.replicas.pop());
-    three.adjust = Box::new(|_, builder| builder.repair(|repair| repair.enabled = false));
+    three.adjust =
+        Box::new(|_, builder| builder.config(short_log(|config| config.self_healing = false)));
     three.replicas.push(three.start(3).expect("starts"));
     assert_stops(&three);
 }
@@ -581,7 +591,9 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
 #[test]
 fn diverged_replica_stops_until_it_is_wiped() {
     let mut three = Three::with("live-diverged", |_, builder| {
-        builder.options(|options| options.digest_interval = Duration::from_millis(20))
+        builder.config(short_log(|config| {
+            config.digest_interval = Duration::from_millis(20)
+        }))
     });
     three.inject(Fault::Diverge);
     let reason = until("the stop", || three.third().status().stopped);

@@ -8,7 +8,7 @@ use littleraft::error::{ProposeError, TransferError};
 use littleraft::request::ProposeOptions;
 use littleraft::storage::Storage;
 
-use crate::common::{Journal, TestCluster, outcome, response, until};
+use crate::common::{Journal, TestCluster, outcome, response, test_config, until};
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
@@ -135,9 +135,10 @@ fn timing_can_change_at_run_time() {
 #[test]
 fn snapshot_transfer_respects_rate_limit() {
     let slowly = |builder: Builder<Journal>| {
-        builder
-            .options(|options| options.snapshot_entries = 20)
-            .options(|options| options.snapshot_rate = Some(500_000))
+        builder.config(test_config(|config| {
+            config.snapshot_entries = 20;
+            config.snapshot_rate = Some(500_000);
+        }))
     };
     let mut cluster = TestCluster::with(3, slowly);
     let straggler = cluster.follower();

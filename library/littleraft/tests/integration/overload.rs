@@ -20,7 +20,7 @@ use littleraft::status::Event;
 use littleraft::storage::MemoryStorage;
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::{TIMEOUT, TestCluster, outcome, stop, timing, until};
+use crate::common::{TIMEOUT, TestCluster, outcome, stop, test_config, timing, until};
 
 /// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
@@ -225,7 +225,9 @@ fn stop_cancels_sending_a_snapshot() {
     let replicas = [1, 2, 3].map(|id| {
         let machine = machine.clone();
         builder(&hub, id, 3)
-            .options(|options| (options.snapshot_entries, options.retained_entries) = (1, Some(0)))
+            .config(test_config(|config| {
+                (config.snapshot_entries, config.retained_entries) = (1, Some(0))
+            }))
             .start_any(move || Streaming(machine.clone(), Default::default()))
             .expect("replica should start")
     });

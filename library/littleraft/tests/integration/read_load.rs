@@ -8,11 +8,15 @@ use std::time::{Duration, Instant};
 
 use littleraft::error::{ReadError, Unavailable};
 
-use crate::common::{TestCluster, check_without_stall, outcome, until};
+use crate::common::{TestCluster, check_without_stall, outcome, test_config, until};
 
 #[test]
 fn dropped_and_expired_reads_do_not_run() {
-    let cluster = TestCluster::with(1, |it| it.options(|it| it.timeout = Duration::from_secs(2)));
+    let cluster = TestCluster::with(1, |it| {
+        it.config(test_config(|config| {
+            config.timeout = Duration::from_secs(2)
+        }))
+    });
     let replica = cluster.at(cluster.leader());
     let (runs, (release, blocked)) = (Arc::new(AtomicUsize::new(0)), channel::<()>());
     let read = || {
@@ -38,7 +42,9 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
 fn read_at_twice_the_capacity() -> Result<(), String> {
     const COST: Duration = Duration::from_millis(10);
     let timeout = Duration::from_secs(5);
-    let cluster = TestCluster::stable_with(1, |it| it.options(|it| it.timeout = timeout));
+    let cluster = TestCluster::stable_with(1, |it| {
+        it.config(test_config(|config| config.timeout = timeout))
+    });
     let replica = cluster.at(cluster.leader());
     let (started_at, mut reads, mut writes) = (Instant::now(), Vec::new(), Vec::new());
     // Without backpressure, the backlog exceeds the timeout after five seconds.

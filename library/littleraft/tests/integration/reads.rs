@@ -8,13 +8,15 @@ use littleraft::config::Timing;
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, until};
+use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, test_config, until};
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
     // The last read waits for this timeout.
     let test_cluster = TestCluster::stable_with(3, |builder| {
-        builder.options(|options| options.timeout = Duration::from_secs(5))
+        builder.config(test_config(|config| {
+            config.timeout = Duration::from_secs(5)
+        }))
     });
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     for number in 1..=50 {
@@ -102,9 +104,9 @@ fn lease_read_needs_no_round_trip() {
         election: Duration::from_secs(2),
     };
     let leases = |builder: Builder<Journal>| {
-        builder.timing(slow).options(|options| {
-            (options.lease_duration, options.clock_drift) = (Some(longest), drift)
-        })
+        builder.timing(slow).config(test_config(|config| {
+            (config.lease_duration, config.clock_drift) = (Some(longest), drift)
+        }))
     };
     let mut test_cluster = TestCluster::with(3, leases);
     let leader = until("a leader", || {
@@ -137,7 +139,9 @@ fn read_after_blocked_command_times_out() {
     let mut test_cluster = TestCluster::new(1);
     test_cluster.kill(1);
     let soon = |builder: Builder<Journal>| {
-        builder.options(|options| options.timeout = Duration::from_millis(500))
+        builder.config(test_config(|config| {
+            config.timeout = Duration::from_millis(500)
+        }))
     };
     test_cluster.start_with(1, machine, soon);
     // Otherwise, the command could time out before the election.

@@ -16,8 +16,8 @@ use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::Hosts;
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Dir, Journal, Watchdog, await_entry, copy_dir, members, outcome, stop, test_builder, timing,
-    until,
+    Dir, Journal, Watchdog, await_entry, copy_dir, members, outcome, stop, test_builder,
+    test_config, timing, until,
 };
 
 type Members = [(u64, String)];
@@ -28,9 +28,9 @@ fn dir(of: &Dir, id: u64) -> PathBuf {
 
 fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
     let builder = test_builder(id).members(members.to_vec());
-    let builder = builder
-        .data_dir(dir(at, id))
-        .options(|options| (options.snapshot_entries, options.retained_entries) = (20, Some(20)));
+    let builder = builder.data_dir(dir(at, id)).config(test_config(|config| {
+        (config.snapshot_entries, config.retained_entries) = (20, Some(20))
+    }));
     builder
         .timing(timing())
         .start_any(crate::common::prepared(machine))

@@ -13,7 +13,7 @@ use crate::common::hosts::{
 };
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, TIMEOUT, TestCluster, await_entry, copy_dir, outcome, stop, timing, until,
+    Journal, TIMEOUT, TestCluster, await_entry, copy_dir, outcome, stop, test_config, timing, until,
 };
 
 #[test]
@@ -61,7 +61,7 @@ fn wiped_member_rejoins_with_a_custom_storage_and_without_self_healing() {
     cluster.kill(3);
     cluster.storages[2] = MemoryStorage::new();
     cluster.start_with(3, Journal::default(), |builder| {
-        builder.repair(|repair| repair.enabled = false)
+        builder.config(test_config(|config| config.self_healing = false))
     });
     await_healthy(cluster.at(3));
 }
@@ -175,7 +175,9 @@ fn state_without_its_log_is_replaced_only_with_self_healing() {
     let [first, _second, third] = hosts.three_stores(|builder| builder);
     stop([third]);
     hosts.delete_log(3);
-    let manual = hosts.initial(3, 3).repair(|repair| repair.enabled = false);
+    let manual = hosts
+        .initial(3, 3)
+        .config(test_config(|config| config.self_healing = false));
     let error = hosts.try_start_store(manual, Mode::PerCommand).unwrap_err();
     assert!(matches!(error, StartError::StateWithoutLog), "{error}");
 

@@ -15,7 +15,7 @@ use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, await_status, await_stop,
     await_voters, commands, compact, make_leader, propose, read, remove, with_short_timeout,
 };
-use crate::common::{Journal, await_entry, outcome, stop};
+use crate::common::{Journal, await_entry, outcome, stop, test_config};
 
 fn restart(hosts: &Hosts, id: u64) -> Replica<Journal> {
     hosts.start(hosts.initial(id, 3))
@@ -193,7 +193,7 @@ fn repairs_have_a_daily_limit() {
     let limited = || {
         hosts
             .initial(3, 3)
-            .repair(|repair| repair.repairs_per_day = 1)
+            .config(test_config(|config| config.repairs_per_day = 1))
     };
     let [_first, _second, third] = hosts.three();
     stop([third]);
@@ -219,7 +219,7 @@ fn repeated_repair_backs_off() {
 
     let third = hosts
         .initial(3, 3)
-        .repair(|repair| repair.repairs_per_day = 100);
+        .config(test_config(|config| config.repairs_per_day = 100));
     await_joining(&hosts.start(third), &JoinError::Backoff);
 }
 

@@ -12,7 +12,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::common::{TIMEOUT, outcome, stop, test_builder, timing};
+use crate::common::{TIMEOUT, outcome, stop, test_builder, test_config, timing};
 
 fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
     let builder = test_builder(1).members([(1, "")]).timing(timing());
@@ -140,7 +140,8 @@ fn failed_snapshot_keeps_the_log() {
     for (defect, expected) in DEFECTS {
         let storage = MemoryStorage::new();
         let start = || {
-            let builder = builder(&storage).options(|options| options.retained_entries = Some(0));
+            let builder =
+                builder(&storage).config(test_config(|config| config.retained_entries = Some(0)));
             builder.start(Fragile::<true>::default).unwrap()
         };
         let replica = start();
@@ -161,7 +162,7 @@ fn failed_snapshot_keeps_the_log() {
 /// Starts a replica that takes a snapshot after every batch, and returns its warnings.
 fn snapshotting(storage: &MemoryStorage) -> (Replica<Fragile<true>>, Receiver<String>) {
     let (sender, warnings) = mpsc::channel();
-    let builder = builder(storage).options(|options| options.snapshot_entries = 1);
+    let builder = builder(storage).config(test_config(|config| config.snapshot_entries = 1));
     let builder = builder.observer(move |event| {
         if let Event::Warning(text) = event {
             // The receiver is gone if the test has ended.

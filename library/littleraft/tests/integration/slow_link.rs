@@ -7,7 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::common::{
-    Journal, Watchdog, check_term, check_without_stall, members, test_builder, timing, until,
+    Journal, Watchdog, check_term, check_without_stall, members, test_builder, test_config, timing,
+    until,
 };
 use littleraft::Replica;
 use littleraft::status::State;
@@ -39,7 +40,7 @@ fn replicate_over_slow_links() -> Result<(), String> {
                 .listen(address)
                 .storage(MemoryStorage::new())
                 .timing(timing())
-                .options(|options| options.timeout = Duration::MAX);
+                .config(test_config(|config| config.timeout = Duration::MAX));
             builder
                 .start(Journal::default)
                 .expect("replica should start")

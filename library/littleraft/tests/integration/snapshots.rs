@@ -9,7 +9,7 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::{Builder, Context};
 
-use crate::common::{Watchdog, outcome, stop, test_builder, until};
+use crate::common::{Watchdog, outcome, stop, test_builder, test_config, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -65,7 +65,7 @@ fn alone(storage: &MemoryStorage) -> Builder<Counter> {
 fn commands_are_applied_while_snapshot_is_written() {
     let _watchdog = Watchdog::new();
     let (machine, storage) = (Counter::default(), MemoryStorage::new());
-    let builder = alone(&storage).options(|options| options.snapshot_entries = 10);
+    let builder = alone(&storage).config(test_config(|config| config.snapshot_entries = 10));
     let replica = builder
         .start(crate::common::prepared(machine.clone()))
         .expect("replica should start");
@@ -98,8 +98,9 @@ fn snapshot_is_triggered_by_log_size() {
     let _watchdog = Watchdog::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder =
-        alone(&MemoryStorage::new()).options(|options| options.snapshot_bytes = 100_000..=100_000);
+    let builder = alone(&MemoryStorage::new()).config(test_config(|config| {
+        config.snapshot_bytes = 100_000..=100_000
+    }));
     let replica = builder
         .start(crate::common::prepared(machine.clone()))
         .expect("replica should start");

@@ -10,7 +10,7 @@ use littleraft::testing;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
-use crate::common::{Dir, outcome, response, stop, until};
+use crate::common::{Dir, outcome, response, stop, test_config, until};
 
 #[test]
 fn command_that_the_store_has_committed_is_not_applied_again() {
@@ -64,7 +64,7 @@ fn store_is_synced_so_that_the_log_can_be_compacted() {
     let hosts = Hosts::new();
     let builder = hosts
         .initial(1, 1)
-        .options(|options| options.retained_entries = Some(10));
+        .config(test_config(|config| config.retained_entries = Some(10)));
     let replica = hosts.try_start_store(builder, Mode::Buffered).unwrap();
     until("a compaction", || {
         outcome(replica.propose(1)).unwrap();

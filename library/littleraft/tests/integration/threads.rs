@@ -17,8 +17,8 @@ use littleraft::{Cluster, Pending, Replica};
 use littleraft_core::message::Body;
 
 use crate::common::{
-    Journal, TIMEOUT, TestCluster, check_term, check_without_stall, outcome, test_builder, timing,
-    until,
+    Journal, TIMEOUT, TestCluster, check_term, check_without_stall, outcome, test_builder,
+    test_config, timing, until,
 };
 
 #[test]
@@ -241,7 +241,7 @@ fn oversized_command_is_rejected() {
 fn partitioned_leader_limits_uncommitted_bytes() {
     let max_bytes = 10_000;
     let test_cluster = TestCluster::stable_with(3, |builder| {
-        builder.options(|options| options.uncommitted_bytes = max_bytes)
+        builder.config(test_config(|config| config.uncommitted_bytes = max_bytes))
     });
     let leader = test_cluster.leader();
     test_cluster.hub.isolate(leader);

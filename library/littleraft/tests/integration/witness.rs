@@ -22,7 +22,7 @@ use littleraft_tools::recover::{Recovery, recover_cluster};
 use crate::common::hosts::await_rejection;
 use crate::common::{
     Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, stop,
-    test_builder, timing, until,
+    test_builder, test_config, timing, until,
 };
 
 const WITNESS: u64 = 3;
@@ -30,7 +30,9 @@ const WITNESS: u64 = 3;
 fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
     let builder = test_builder(id).members(members.to_vec());
     let builder = builder
-        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
+        .config(test_config(|config| {
+            config.witnesses = vec![WITNESS.into()]
+        }))
         .timing(timing());
     builder.data_dir(dir.join(id.to_string()))
 }
@@ -199,7 +201,9 @@ impl Three {
 fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
     let builder = test_builder(id).members((1..=3).map(|id| (id, id.to_string())));
     let builder = builder
-        .bootstrap(|bootstrap| bootstrap.witnesses = vec![WITNESS.into()])
+        .config(test_config(|config| {
+            config.witnesses = vec![WITNESS.into()]
+        }))
         .timing(timing());
     builder.storage(MemoryStorage::new()).cluster(hub.link(id))
 }
@@ -291,18 +295,17 @@ fn inconsistent_witness_settings_are_rejected() {
     };
     for (error, text) in [
         (
-            start(three(3).bootstrap(|bootstrap| bootstrap.witnesses = vec![3.into()])),
+            start(three(3).config(test_config(|config| config.witnesses = vec![3.into()]))),
             "start it with `start_witness`",
         ),
         (
-            start(three(1).bootstrap(|bootstrap| bootstrap.witnesses = vec![9.into()])),
+            start(three(1).config(test_config(|config| config.witnesses = vec![9.into()]))),
             "replica 9 is not among the members",
         ),
         (
-            start(
-                three(1)
-                    .bootstrap(|bootstrap| bootstrap.witnesses = [1, 2, 3].map(Into::into).into()),
-            ),
+            start(three(1).config(test_config(|config| {
+                config.witnesses = [1, 2, 3].map(Into::into).into()
+            }))),
             "all members are witnesses",
         ),
         (

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::cluster::MemoryCluster;
+use littleraft::config::Config;
 use littleraft::error::ProposeError;
 use littleraft::internal::WalStorage;
 use littleraft::{Pending, Replica};
@@ -28,11 +29,13 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
         segment_bytes: 32 << 10,
         ..Options::default()
     };
+    let mut config = Config::default();
+    config.snapshot_entries = 1000;
     Replica::builder(1)
         .members([(1, "")])
         .storage(WalStorage::on(Arc::new(disk.clone()), "replica", options))
         .cluster(MemoryCluster::new().link(1))
-        .options(|options| options.snapshot_entries = 1000)
+        .config(config)
         .start(Histogram::default)
         .expect("replica should start after a power failure")
 }

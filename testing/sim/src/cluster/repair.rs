@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft::config::RepairOptions;
 use littleraft::internal::{MemberFile, RepairError, Repairer};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::ReplicaId;
@@ -26,13 +25,11 @@ pub(super) struct Repair {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the settings for repairs of this host, if self-healing is enabled.
     pub(super) fn repairer(&self, id: u64) -> Option<Repairer> {
-        // A run has far more faults than the default daily limit allows.
-        let mut options = RepairOptions::default();
-        options.repairs_per_day = 1_000;
         let host = &self.hosts[&id];
         host.setup.heals.then(|| Repairer {
             state: MACHINE_DIR.into(),
-            options,
+            // A run has far more faults than the default daily limit allows.
+            repairs_per_day: 1_000,
             ..Repairer::on(Arc::new(host.disk.clone()), LOG_DIR)
         })
     }
