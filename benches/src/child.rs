@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft::cluster::ReplicaId;
 use littleraft::config::Config;
 use littleraft::internal::WalStorage;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
 use littleraft::{Context, Replica};

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::Replica;
-use littleraft::cluster::MemberChange;
+use littleraft::membership::MemberChange;
 use littleraft::testing::Partition;
 use littleraft_dashboard::Dashboard;
 use serde::{Deserialize, Serialize};

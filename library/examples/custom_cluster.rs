@@ -8,9 +8,9 @@ use std::time::Duration;
 use std::{error, io, thread};
 
 use common::Counter;
-use littleraft::cluster::{Codec, Inbox, Message};
+use littleraft::Replica;
 use littleraft::storage::MemoryStorage;
-use littleraft::{Cluster, Replica};
+use littleraft::transport::{Cluster, Codec, Inbox, Message};
 
 struct Udp {
     socket: Arc<UdpSocket>,

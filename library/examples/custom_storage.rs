@@ -3,13 +3,13 @@ use std::error::Error;
 use std::io::{self, Cursor};
 use std::sync::Arc;
 
-use littleraft::cluster::{Codec, MemoryCluster};
 use littleraft::error::StorageError;
 use littleraft::raw::LogId;
 use littleraft::storage::{
     Entry, HardState, Identity, LogReader, Opened, Restored, SnapshotFiles, SnapshotMeta,
     SnapshotSink, SnapshotStream, Space, Storage, Write,
 };
+use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Replica, testing};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 

@@ -5,8 +5,8 @@ use std::error::Error;
 
 use common::Counter;
 use littleraft::Replica;
-use littleraft::cluster::{MemberChange, ReplicaId};
 use littleraft::config::Config;
+use littleraft::membership::{MemberChange, ReplicaId};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use littleraft::Replica;
-use littleraft::cluster::{Member, MemberChange};
+use littleraft::membership::{Member, MemberChange};
 use littleraft::raw::RawStateMachine;
 use tokio::time::sleep;
 

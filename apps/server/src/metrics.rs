@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use apps_common::metrics::{Registrar, ReplicaMetrics, signed};
-use littleraft::cluster::{ReplicaId, Role};
+use littleraft::membership::{ReplicaId, Role};
 use littleraft::status::{Event, RaftEvent, State, Status};
 use littleraft_api::ETCD_VERSION;
 use prometheus::core::Collector;

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft::Replica;
-use littleraft::cluster::{MemberChange, Membership, ReplicaId};
 use littleraft::config::Timing;
 use littleraft::error::{
     MembersError, ProposeError, ReadError, StopReason, TransferError, Unavailable,
 };
+use littleraft::membership::{MemberChange, Membership, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status as ReplicaStatus};

@@ -8,8 +8,8 @@ use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, ReplicaOptions, Restorable, StatusChanges, propose_options,
 };
 use littleraft::Replica;
-use littleraft::cluster::ReplicaId;
 use littleraft::error::{ProposeError, ReadError};
+use littleraft::membership::ReplicaId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 

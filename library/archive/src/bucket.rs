@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, future, stream};
-use littleraft::cluster::Codec;
+use littleraft::transport::Codec;
 use littleraft_tools::preserve_owner;
 use littleraft_wal::{Disk, RealDisk};
 use object_store::path::Path;

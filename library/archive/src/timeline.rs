@@ -3,7 +3,7 @@
 
 use std::time::SystemTime;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft_core::LogId;
 use minicbor::{Decode, Encode};
 

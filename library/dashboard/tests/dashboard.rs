@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use littleraft::cluster::MemoryCluster;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_dashboard::Dashboard;
 use littleraft_dashboard::frame::{Condition, Frame, State};

@@ -24,7 +24,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use littleraft::Replica;
-use littleraft::cluster::MemberChange;
+use littleraft::membership::MemberChange;
 
 use self::store::Store;
 

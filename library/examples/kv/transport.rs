@@ -11,7 +11,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::http::{Request, StatusCode};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
-use littleraft::cluster::{Codec, Inbox, Message, MessageClass};
+use littleraft::transport::{Codec, Inbox, Message, MessageClass};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -36,7 +36,7 @@ pub struct Http {
     queues: Mutex<BTreeMap<(String, MessageClass), mpsc::Sender<Message>>>,
 }
 
-impl littleraft::Cluster for Http {
+impl littleraft::transport::Cluster for Http {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         self.started = Some((inbox, tokio::runtime::Handle::current()));
         Ok(())

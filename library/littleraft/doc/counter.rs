@@ -23,7 +23,7 @@ fn builder() -> littleraft::Builder<Counter> {
         .members([(1, "")])
         .config(patient())
         .storage(littleraft::storage::MemoryStorage::new())
-        .cluster(littleraft::cluster::MemoryCluster::new().link(1))
+        .cluster(littleraft::transport::MemoryCluster::new().link(1))
 }
 
 /// Starts a replica, and waits until it is the leader.

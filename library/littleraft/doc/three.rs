@@ -2,7 +2,8 @@
 
 include!("counter.rs");
 
-use littleraft::cluster::*;
+use littleraft::membership::*;
+use littleraft::transport::*;
 use littleraft::storage::MemoryStorage;
 use littleraft::*;
 

@@ -54,7 +54,7 @@
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
 //! | Test a state machine | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
-//! | Replace TCP or the write-ahead log | [`Cluster`], [`storage::Storage`] |
+//! | Replace TCP or the write-ahead log | [`transport::Cluster`], [`storage::Storage`] |
 //!
 //! For a complete HTTP service with timers, a leader-only task and a rolling upgrade, see the
 //! tutorial in the repository at `docs/tutorials/service.md`.
@@ -78,17 +78,18 @@
 //! drives the state machine. This crate adds the public API, the threads and the files: start with
 //! `replica.rs` and `builder/mod.rs`, and then read `lifecycle/mod.rs` and `runtime/mod.rs`.
 
-pub mod cluster;
 pub mod config;
 pub mod error;
 #[doc(hidden)]
 pub mod internal;
+pub mod membership;
 pub mod raw;
 pub mod request;
 pub mod status;
 pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod transport;
 
 mod builder;
 mod cancel;
@@ -106,7 +107,6 @@ mod repair;
 mod replica;
 mod runtime;
 mod transfer;
-mod transport;
 mod witness;
 
 pub use littleraft_engine::pending::Pending;
@@ -114,4 +114,3 @@ pub use littleraft_engine::{Context, StateMachine};
 
 pub use builder::Builder;
 pub use replica::Replica;
-pub use transport::Cluster;

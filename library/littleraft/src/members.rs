@@ -67,7 +67,7 @@ impl MemberChange {
         self.join(id, address, Role::Learner, false)
     }
 
-    /// Adds a [witness](crate::cluster::Witness), which votes once it has caught up, as with
+    /// Adds a [witness](crate::membership::Witness), which votes once it has caught up, as with
     /// [`add`](Self::add).
     pub fn add_witness(self, id: impl Into<ReplicaId>, address: impl ToString) -> Self {
         self.join(id, address, Role::Voter, true)

@@ -270,7 +270,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// again after a failover, so the state machine may receive it more than once.
     ///
     /// ```
-    /// # use littleraft::cluster::MemoryCluster;
+    /// # use littleraft::transport::MemoryCluster;
     /// # use littleraft::storage::MemoryStorage;
     /// use littleraft::raw::{Bytes, LeaderQuery};
     /// use littleraft::{Context, Replica, StateMachine};
@@ -503,7 +503,7 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Returns the handle through which messages reach this replica, for a custom
-    /// [`Cluster`](crate::Cluster) that shares the application's port. It does not keep the replica
+    /// [`Cluster`](crate::transport::Cluster) that shares the application's port. It does not keep the replica
     /// running.
     pub fn inbox(&self) -> Inbox {
         self.handle.inbox.clone()

@@ -14,14 +14,14 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 /// replicate entries that no other replica has. It cannot propose commands or serve reads.
 ///
 /// List the initial witnesses in [`Config`](crate::config::Config::witnesses), or add one
-/// with [`MemberChange::add_witness`](crate::cluster::MemberChange::add_witness). A witness cannot
+/// with [`MemberChange::add_witness`](crate::membership::MemberChange::add_witness). A witness cannot
 /// be converted to a full replica, or vice versa.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use littleraft::Replica;
-/// # use littleraft::cluster::MemoryCluster;
+/// # use littleraft::transport::MemoryCluster;
 /// # use littleraft::storage::MemoryStorage;
 /// # let hub = MemoryCluster::new();
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];

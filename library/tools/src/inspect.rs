@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use littleraft::cluster::Member;
 use littleraft::error::StartError;
 use littleraft::internal::Repairer;
+use littleraft::membership::Member;
 use littleraft::storage::Identity;
 use littleraft_wal::{RealDisk, Wal};
 

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use littleraft::Replica;
-use littleraft::cluster::MemoryCluster;
 use littleraft::config::{Config, Timing};
 use littleraft::error::StorageError;
 use littleraft::request::ProposeOptions;
@@ -13,6 +12,7 @@ use littleraft::status::{State, Status};
 use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
+use littleraft::transport::MemoryCluster;
 use littleraft_sim::Histogram;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

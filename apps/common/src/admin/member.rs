@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use littleraft::cluster::{Member, ReplicaId, Role};
+use littleraft::membership::{Member, ReplicaId, Role};
 
 use super::endpoint::Change;
 use super::status::{print_table, role};

@@ -12,7 +12,7 @@ mod timing;
 
 use std::error::Error;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 
 pub use self::endpoint::{AdminEndpoint, AdminError, AdminOptions};
 use self::member::MemberCommand;

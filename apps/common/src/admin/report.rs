@@ -1,7 +1,7 @@
 //! The status that the admin endpoint reports.
 
-use littleraft::cluster::{Member, ReplicaId};
 use littleraft::config::Timing;
+use littleraft::membership::{Member, ReplicaId};
 use littleraft::status::Status;
 use serde::{Deserialize, Serialize};
 

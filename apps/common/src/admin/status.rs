@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io::{self, Write, stdout};
 
-use littleraft::cluster::{Member, Role};
+use littleraft::membership::{Member, Role};
 
 use super::report::Report;
 use super::target::Target;

@@ -10,7 +10,7 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use littleraft::cluster::Member;
+use littleraft::membership::Member;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft::Replica;
-use littleraft::cluster::{ReplicaId, Role};
+use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::{LeaderQuery, RawStateMachine};
 use littleraft::status::{Follower, Status};
 use tokio::time::{sleep, timeout};

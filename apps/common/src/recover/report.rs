@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use littleraft::cluster::{Member, ReplicaId};
+use littleraft::membership::{Member, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};

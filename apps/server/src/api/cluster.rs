@@ -1,6 +1,6 @@
 //! The Cluster service, which lists and changes the membership.
 
-use littleraft::cluster::{Member as ClusterMember, MemberChange, ReplicaId, Role};
+use littleraft::membership::{Member as ClusterMember, MemberChange, ReplicaId, Role};
 use littleraft::status::Status as ReplicaStatus;
 use littleraft_api::etcdserverpb::cluster_server::Cluster;
 use littleraft_api::etcdserverpb::{

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use littleraft::cluster::{ReplicaId, Role};
+use littleraft::membership::{ReplicaId, Role};
 use littleraft::status::State;
 use littleraft_api::ETCD_VERSION;
 use littleraft_api::etcdserverpb::alarm_request::AlarmAction;

@@ -1,6 +1,6 @@
 //! Builds etcd's member list from the Raft membership and each member's published attributes.
 
-use littleraft::cluster::Role;
+use littleraft::membership::Role;
 use littleraft_api::etcdserverpb::Member;
 
 use super::Api;
@@ -19,11 +19,11 @@ impl Api {
         self.listed(&self.node.status().members)
     }
 
-    pub(super) fn listed(&self, members: &[littleraft::cluster::Member]) -> Vec<Member> {
+    pub(super) fn listed(&self, members: &[littleraft::membership::Member]) -> Vec<Member> {
         members.iter().map(|member| self.member(member)).collect()
     }
 
-    fn member(&self, member: &littleraft::cluster::Member) -> Member {
+    fn member(&self, member: &littleraft::membership::Member) -> Member {
         let id = member.id.0;
         let attributes = self.reader.attributes();
         // As in etcd, an initial member is listed with its name even before it has published its

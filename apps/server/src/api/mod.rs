@@ -42,8 +42,8 @@ use std::time::SystemTime;
 
 use apps_common::ArchiveHandle;
 use axum::http::HeaderMap;
-use littleraft::cluster::ReplicaId;
 use littleraft::config::Tls;
+use littleraft::membership::ReplicaId;
 use littleraft_api::election::election_server::ElectionServer;
 use littleraft_api::etcdserverpb::ResponseHeader;
 use littleraft_api::etcdserverpb::auth_server::AuthServer;

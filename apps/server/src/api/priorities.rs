@@ -1,6 +1,6 @@
 //! The Priorities service, which selects the preferred leaders. It is an extension of the etcd API.
 
-use littleraft::cluster::MemberChange;
+use littleraft::membership::MemberChange;
 use littleraft_api::etcdserverpb::MemberUpdateResponse;
 use littleraft_api::group::SetPriorityRequest;
 use littleraft_api::group::priorities_server::Priorities;

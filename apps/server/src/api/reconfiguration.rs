@@ -1,7 +1,7 @@
 //! etcd's checks that enough members have been started. The library checks that the new voters can
 //! commit entries.
 
-use littleraft::cluster::{Member, ReplicaId, Role};
+use littleraft::membership::{Member, ReplicaId, Role};
 use littleraft::status::Status as ReplicaStatus;
 use tonic::Status;
 

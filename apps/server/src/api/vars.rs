@@ -4,7 +4,7 @@
 //! The command line is omitted because it may contain secrets and this endpoint is unauthenticated.
 //! Go's memory statistics are omitted too.
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::status::{Follower, State, Status};
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Map, Value, json};

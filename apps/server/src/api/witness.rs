@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::status::Status as ReplicaStatus;
 use littleraft_api::NO_DATA;
 use littleraft_api::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
@@ -24,7 +24,7 @@ use crate::metrics::Metrics;
 /// Shared state of a witness's request handlers.
 pub struct Witness {
     /// The replica.
-    pub replica: littleraft::Replica<littleraft::cluster::Witness>,
+    pub replica: littleraft::Replica<littleraft::membership::Witness>,
     /// The known names of other members.
     pub names: BTreeMap<ReplicaId, String>,
     /// The witness's metrics.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use apps_common::{ReplayError, RestoreMode};
 use clap::Args;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::DurableStateMachine;
 use littleraft_archive::{Branch, Staging, TimelineId};
 use littleraft_tools::restore::{Restoration, restore_cluster};

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
-use littleraft::cluster::Member;
 use littleraft::error::StartError;
+use littleraft::membership::Member;
 use littleraft_cli::times::seconds;
 use littleraft_tools::inspect::former_member;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 
 use super::addresses::{is_same_endpoint, usual};
 use super::recorded::Recorded;

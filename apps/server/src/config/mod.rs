@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use littleraft::cluster::ReplicaId;
 use littleraft::config::Tls;
+use littleraft::membership::ReplicaId;
 use littleraft_archive::args::WriteArgs;
 use littleraft_archive::{Archive, Settings};
 use littleraft_cli::times::seconds;

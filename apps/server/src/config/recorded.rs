@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use littleraft::cluster::{Member, ReplicaId};
+use littleraft::membership::{Member, ReplicaId};
 use littleraft_tools::inspect;
 use littleraft_tools::recover::inspect_cluster;
 use littleraft_wal::{OfflineWal, Options, RealDisk};

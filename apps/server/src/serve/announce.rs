@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use littleraft::cluster::Member;
+use littleraft::membership::Member;
 
 use crate::api::Api;
 use crate::command::MemberAttributes;

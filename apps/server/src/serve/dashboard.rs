@@ -14,7 +14,7 @@ use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use headers::HeaderMapExt;
 use headers::authorization::{Authorization, Basic};
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft_cli::client::{Connection, TlsArgs, watch_views};
 use littleraft_dashboard::frame::Frame;
 use littleraft_dashboard::{Dashboard, Peers};

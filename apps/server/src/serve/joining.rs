@@ -11,9 +11,9 @@
 //! address, for example after a `member update`. The leader's rejection then names that ID, and the
 //! member starts again with it.
 
-use littleraft::cluster::ReplicaId;
 use littleraft::config::Config as ReplicaConfig;
 use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
 use tokio::sync::watch;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apps_common::Connector;
 use axum::http::HeaderName;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use tokio::sync::Semaphore;
 
 use crate::http::peers::Peers;

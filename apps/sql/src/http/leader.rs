@@ -16,7 +16,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::Failure;

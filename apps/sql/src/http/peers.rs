@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, Response};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use thiserror::Error;
 
 use crate::service::Service;

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use rand::seq::SliceRandom;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;

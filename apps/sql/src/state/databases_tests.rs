@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
 
 use crate::files::new_file::NewFile;

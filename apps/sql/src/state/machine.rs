@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
 use littleraft::Context;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,

@@ -22,10 +22,10 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use littleraft::cluster::{Codec, MemoryCluster};
 use littleraft::config::Config;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Builder, Context, Replica};
 use littleraft_engine::context::to_unix_nanos;
 

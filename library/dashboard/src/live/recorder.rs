@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use axum::body::Body;
 use futures_util::{Stream, StreamExt, stream};
 use littleraft::Builder;
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use tokio::sync::watch;

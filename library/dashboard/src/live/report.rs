@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::cluster::{Member, Role};
+use littleraft::membership::{Member, Role};
 use littleraft::status::{Follower, State, Status};
 use serde::{Deserialize, Serialize};
 

@@ -24,7 +24,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let hub = littleraft::cluster::MemoryCluster::new();
+    /// # let hub = littleraft::transport::MemoryCluster::new();
     /// # let builder = |id: u64| littleraft::Replica::builder(id).cluster(hub.link(id))
     /// #     .storage(littleraft::storage::MemoryStorage::new());
     /// let first = builder(1).idle("first:7001").start(Counter::default)?;

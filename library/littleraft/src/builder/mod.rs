@@ -168,7 +168,7 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// A replica can restart at a new address, on any transport. Its peers switch to the new address
     /// as soon as the replica responds there. Also record that address with
-    /// [`set_address`](crate::cluster::MemberChange::set_address), because a member can only rejoin
+    /// [`set_address`](crate::membership::MemberChange::set_address), because a member can only rejoin
     /// at its recorded address after a disk loss.
     pub fn address(mut self, address: impl ToString) -> Self {
         self.address = Some(address.to_string());

@@ -31,7 +31,7 @@ const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// application's port may keep delivering after it is dropped, until the next one is started.
 ///
 /// ```
-/// use littleraft::cluster::MemoryCluster;
+/// use littleraft::transport::MemoryCluster;
 ///
 /// let hub = MemoryCluster::new();
 /// littleraft::testing::cluster(["one", "two", "three"], |id| hub.link(id)).unwrap();

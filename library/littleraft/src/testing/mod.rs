@@ -1,5 +1,5 @@
 //! Conformance checks for a [`StateMachine`](crate::StateMachine), a
-//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::Cluster). Each check returns the
+//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::transport::Cluster). Each check returns the
 //! first requirement that is violated.
 //!
 //! ```

@@ -14,7 +14,8 @@ use littleraft_engine::raw::{InMemory, RawStateMachine};
 use super::{Violation, violation};
 use crate::config::Config;
 use crate::raw::Encoding;
-use crate::{Builder, Cluster, Replica};
+use crate::transport::Cluster;
+use crate::{Builder, Replica};
 
 const COMMITS: &str = "two replicas elect a leader and commit commands";
 const JOINS: &str = "a third replica joins and receives a snapshot";
@@ -31,8 +32,10 @@ pub(super) fn check<C: Cluster>(
     mut connect: impl FnMut(ReplicaId) -> C,
 ) -> Result<(), Violation> {
     let mut builder = |id: u64| {
-        let mut config = Config::default();
-        config.snapshot_entries = 10;
+        let config = Config {
+            snapshot_entries: 10,
+            ..Config::default()
+        };
         Replica::builder(id)
             .storage(MemoryStorage::new())
             .cluster(connect(ReplicaId(id)))

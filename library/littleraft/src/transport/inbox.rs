@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use littleraft_core::Message;
 
-/// The handle through which a [`Cluster`](crate::Cluster) passes incoming traffic to its replica,
+/// The handle through which a [`Cluster`](crate::transport::Cluster) passes incoming traffic to its replica,
 /// from any thread or task. No method blocks, and clones are cheap. It may outlive the replica.
 #[derive(Clone)]
 pub struct Inbox {

@@ -14,7 +14,7 @@ use super::{Cluster, Inbox};
 /// It routes by address, as a network does. Any non-empty string can serve as a member's address.
 ///
 /// ```
-/// # use littleraft::cluster::MemoryCluster;
+/// # use littleraft::transport::MemoryCluster;
 /// let hub = MemoryCluster::new();
 /// let first = hub.link(1); // pass this to `Builder::cluster`
 /// hub.cut(1, 2);

@@ -1,7 +1,6 @@
 //! The transport trait, and the built-in transports.
 //!
-//! A transport only moves bytes to an address. The engine chooses that address for each message
-//! (`engine/src/addresses`).
+//! A transport only moves bytes to an address. The library chooses the address of each message.
 
 mod inbox;
 mod memory;
@@ -11,7 +10,8 @@ mod tcp;
 use std::fmt;
 use std::io;
 
-use littleraft_core::Message;
+pub use littleraft_core::message::MessageClass;
+pub use littleraft_core::{Codec, Message};
 
 pub(crate) use self::inbox::Deliver;
 pub use self::inbox::Inbox;

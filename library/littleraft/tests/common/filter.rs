@@ -2,8 +2,7 @@
 
 use std::io;
 
-use littleraft::Cluster;
-use littleraft::cluster::{Inbox, Message};
+use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::message::Body;
 
 /// Sends only the messages that the function accepts.

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use littleraft::cluster::{MemberChange, MemoryCluster, Role, Witness};
 use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
+use littleraft::membership::{MemberChange, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 use littleraft_wal::{Disk, RealDisk};
 

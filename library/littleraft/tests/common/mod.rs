@@ -19,13 +19,14 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
-use littleraft::cluster::{MemoryCluster, ReplicaId};
 use littleraft::config::{Config, Timing};
 use littleraft::error::StartError;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::Committed;
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 /// The timeout for every expected event. It only detects hangs.

@@ -7,7 +7,7 @@ use std::fs;
 use std::sync::atomic::Ordering;
 
 use littleraft::Replica;
-use littleraft::cluster::MemberChange;
+use littleraft::membership::MemberChange;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 

@@ -1,6 +1,6 @@
 //! Members that move, and how the others find them.
 
-use littleraft::cluster::MemberChange;
+use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{

@@ -8,8 +8,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use littleraft::Builder;
-use littleraft::cluster::MemberChange;
 use littleraft::config::Tls;
+use littleraft::membership::MemberChange;
 use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::status::{Event, Status};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};

@@ -5,11 +5,11 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, ReadError, StopReason};
 use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::storage::{Entry, EntryKind, SnapshotMeta};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_engine::{Replicated, Sessions};
 use serde::{Deserialize, Serialize};

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc;
 
-use littleraft::cluster::{Inbox, Message, ReplicaId};
 use littleraft::config::Timing;
+use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::storage::MemoryStorage;
-use littleraft::{Cluster, Replica, testing};
+use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::{Replica, testing};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 

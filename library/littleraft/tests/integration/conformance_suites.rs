@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use littleraft::cluster::{Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
+use littleraft::Context;
 use littleraft::error::StorageError;
 use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
@@ -14,7 +14,7 @@ use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
 use littleraft::testing::{self, Violation};
-use littleraft::{Cluster, Context};
+use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
 
 use crate::common::{Dir, Journal, members};
 

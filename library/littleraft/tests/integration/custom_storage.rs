@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use littleraft::Replica;
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{StartError, StorageError};
 use littleraft::raw::LogId;
 use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, Restored, SnapshotFiles, Space, Storage, Write,
 };
+use littleraft::transport::MemoryCluster;
 
 use crate::common::{Journal, Watchdog, outcome, stop, test_builder, timing};
 

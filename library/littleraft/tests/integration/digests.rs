@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::StopReason;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
 use crate::common::{Watchdog, outcome, test_builder, test_config, timing, until};

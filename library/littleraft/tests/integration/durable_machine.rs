@@ -6,12 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::Replica;
-use littleraft::cluster::{Codec, MemoryCluster, ReplicaId};
 use littleraft::error::{StartError, StorageError};
 use littleraft::internal::WalStorage;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::{LogId, Stager};
 use littleraft::status::State;
 use littleraft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
+use littleraft::transport::{Codec, MemoryCluster};
 use littleraft_core::{Config, Member, Membership, Now};
 use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
 

@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft::cluster::{MemberChange, MemoryCluster};
 use littleraft::config::Timing;
 use littleraft::error::{StopReason, StorageError};
+use littleraft::membership::MemberChange;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
+use littleraft::transport::MemoryCluster;
 
 use crate::common::{
     Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,

@@ -12,10 +12,11 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, fs, str};
 
-use littleraft::cluster::{Codec, MemberChange, MemoryCluster, Message, ReplicaId, Role};
 use littleraft::config::Timing;
+use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId};
+use littleraft::transport::{Codec, MemoryCluster, Message};
 use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
 

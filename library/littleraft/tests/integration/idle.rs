@@ -1,8 +1,8 @@
 //! Replicas that start before their cluster is known, and are then initialized or added.
 
 use littleraft::Replica;
-use littleraft::cluster::MemberChange;
 use littleraft::error::{JoinError, JoinRejection, MembersError, StartError, Unavailable};
+use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
 use littleraft::testing::Partition;
 use littleraft_core::join::JoinOutcome;

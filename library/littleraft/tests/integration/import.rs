@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use littleraft::cluster::MemberChange;
 use littleraft::error::{JoinError, JoinRejection, StartError, StopReason};
+use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{

@@ -4,13 +4,13 @@
 use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, StopReason, Unavailable};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::status::ApplyError;
 use littleraft::storage::{MemoryStorage, Storage};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};

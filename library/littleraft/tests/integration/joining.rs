@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use littleraft::cluster::MemberChange;
 use littleraft::error::{JoinError, JoinRejection, StartError, Unavailable};
+use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{

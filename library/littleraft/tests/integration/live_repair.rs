@@ -7,15 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, mem};
 
-use littleraft::cluster::{Inbox, MemberChange, MemoryCluster, Message, ReplicaId};
 use littleraft::config::Config;
 use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
+use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
-use littleraft::{Builder, Cluster, Context, Replica};
+use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
+use littleraft::{Builder, Context, Replica};
 
 use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters};
 use crate::common::{

@@ -1,8 +1,8 @@
 //! Membership changes through the public API.
 
 use littleraft::Replica;
-use littleraft::cluster::{MemberChange, Membership};
 use littleraft::error::{MembersError, StopReason};
+use littleraft::membership::{MemberChange, Membership};
 use littleraft::storage::{MemoryStorage, Storage};
 
 use crate::common::hosts::{Hosts, await_healthy, await_status};

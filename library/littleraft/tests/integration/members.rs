@@ -7,8 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use littleraft::Replica;
-use littleraft::cluster::{MemberChange, ReplicaId, Role};
 use littleraft::error::{ProposeError, StopReason, Unavailable};
+use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::status::State;
 
 use crate::common::{

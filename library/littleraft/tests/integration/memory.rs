@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use littleraft::Builder;
-use littleraft::cluster::ReplicaId;
 use littleraft::error::{ProposeError, TransferError};
+use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 use littleraft::storage::Storage;
 

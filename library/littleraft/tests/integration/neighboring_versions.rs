@@ -7,9 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use littleraft::Cluster;
-use littleraft::cluster::{Codec, Inbox, MemberId, MemoryCluster, Message};
+use littleraft::membership::MemberId;
 use littleraft::raw::Bytes;
+use littleraft::transport::{Cluster, Codec, Inbox, MemoryCluster, Message};
 use littleraft_core::message::Body;
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder};

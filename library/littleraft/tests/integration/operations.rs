@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 
 use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, test_builder, timing};
 

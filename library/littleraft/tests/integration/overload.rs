@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::config::Timing;
 use littleraft::error::{
     ProposeError, ReadError, StartError, StopReason, Unavailable, UnknownCause,
@@ -18,6 +17,7 @@ use littleraft::raw::{
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::{TIMEOUT, TestCluster, outcome, stop, test_config, timing, until};

@@ -1,7 +1,7 @@
 //! A partially received snapshot survives a restart of the built-in storage.
 
-use littleraft::cluster::{MemberId, ReplicaId, Witness};
 use littleraft::internal::WalStorage;
+use littleraft::membership::{MemberId, ReplicaId, Witness};
 use littleraft::raw::{Bytes, LogId, Snapshot};
 use littleraft::storage::{Identity, SnapshotMeta, Storage};
 use littleraft_core::message::{Content, InstallSnapshot, SnapshotOutcome};

@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, StopReason, UnknownCause};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::request::ProposeOptions;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use littleraft::Replica;
-use littleraft::cluster::{Codec, MemberChange, ReplicaId, Role};
 use littleraft::internal::WalStorage;
+use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
 use littleraft::status::State;
 use littleraft::storage::{Identity, Opened, SnapshotMeta, Storage};
+use littleraft::transport::Codec;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 

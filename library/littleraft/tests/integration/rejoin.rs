@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use littleraft::cluster::MemberChange;
 use littleraft::config::Timing;
 use littleraft::error::{JoinRejection, StartError, StopReason};
+use littleraft::membership::MemberChange;
 use littleraft::storage::MemoryStorage;
 
 use crate::common::hosts::{

@@ -3,11 +3,11 @@
 use std::fs;
 use std::time::UNIX_EPOCH;
 
-use littleraft::cluster::MemberChange;
 use littleraft::error::{
     JoinError, JoinRejection, ReadError, StartError, StopReason, StorageError, Unavailable,
 };
 use littleraft::internal::{MemberFileWriter, Repairer};
+use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
 use littleraft_tools::recover::{Recovery, recover_cluster};
 

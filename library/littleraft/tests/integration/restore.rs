@@ -1,8 +1,8 @@
 //! Bootstrapping a new cluster from a backup.
 
 use littleraft::Replica;
-use littleraft::cluster::MemberChange;
 use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::membership::MemberChange;
 use littleraft::raw::{DurableStateMachine, Encoding};
 use littleraft_tools::RecoverError;
 use littleraft_tools::restore::{Restoration, restore_cluster};

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};

@@ -2,11 +2,11 @@
 
 use std::io::{self, Read};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::ProposeError;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId, Session};
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};

@@ -7,9 +7,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, test_builder, until};
-use littleraft::Cluster;
-use littleraft::cluster::{Inbox, MemoryCluster, Message};
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]

@@ -5,7 +5,7 @@ use crate::common::straggler::{
     STATE_BYTES, STRAGGLER, TestCluster, assert_caught_up, filled, leader,
 };
 use crate::common::{Journal, outcome, stop, until};
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::status::State;
 
 #[test]

@@ -4,9 +4,9 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use littleraft::storage::{MemoryStorage, Storage};
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
 
 use crate::common::{Watchdog, outcome, stop, test_builder, test_config, until};

@@ -3,8 +3,8 @@
 use std::fs;
 use std::sync::atomic::Ordering;
 
-use littleraft::cluster::MemberChange;
 use littleraft::error::{ProposeError, StopReason};
+use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
 use littleraft::testing;
 

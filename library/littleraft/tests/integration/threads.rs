@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use littleraft::cluster::{Inbox, Message, ReplicaId};
 use littleraft::config::Timing;
 use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
+use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
 use littleraft::storage::MemoryStorage;
-use littleraft::{Cluster, Pending, Replica};
+use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
 
 use crate::common::{

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use littleraft::cluster::{Inbox, MemberId, Message};
+use littleraft::Replica;
 use littleraft::error::{StopReason, TransferError};
-use littleraft::{Cluster, Replica};
+use littleraft::membership::MemberId;
+use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::message::Body;
 
 use crate::common::filter::Filter;

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::error::{ProposeError, Unavailable};
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 

@@ -4,16 +4,17 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use littleraft::cluster::{MemberChange, MemoryCluster, ReplicaId, Witness};
 use littleraft::error::{
     ChangeError, JoinRejection, MembersError, StartError, StorageError, TransferError,
 };
 use littleraft::internal::WalStorage;
+use littleraft::membership::{MemberChange, ReplicaId, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 use littleraft::storage::{
     Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
 };
+use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 use littleraft_core::{HardState, LogId, Member, Membership, SnapshotMeta};
 use littleraft_tools::RecoverError;

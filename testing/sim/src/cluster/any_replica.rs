@@ -7,10 +7,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use littleraft::Context;
-use littleraft::cluster::{Membership, Message};
 use littleraft::error::{StopReason, Unavailable};
 use littleraft::internal::{NodeInput, SharedStatus};
+use littleraft::membership::Membership;
 use littleraft::raw::{Bytes, Encoding, RawStateMachine};
+use littleraft::transport::Message;
 use littleraft_core::message::Body;
 use littleraft_core::{Now, Raft};
 use littleraft_engine::raw::Kind;
@@ -24,7 +25,7 @@ use super::progress::Progress;
 use super::replica::{Part, Replica, StepOutput};
 use crate::random::Random;
 
-/// A placeholder for a witness's state machine, like [`littleraft::cluster::Witness`], but with
+/// A placeholder for a witness's state machine, like [`littleraft::membership::Witness`], but with
 /// the response type of the full replicas.
 pub(super) struct WitnessMachine<M>(pub(super) PhantomData<fn(M)>);
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::error::{Unavailable, ProposeError, UnknownCause};
+use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::raw::RawStateMachine;
 
 use super::any_replica::AnyReplica;

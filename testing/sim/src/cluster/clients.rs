@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::Pending;
-use littleraft::error::{Unavailable, ProposeError, ReadError, UnknownCause};
+use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::raw::{Bytes, RawStateMachine};
 use littleraft::request::{RequestId, Session};
 use littleraft_core::{Codec, EntryKind};

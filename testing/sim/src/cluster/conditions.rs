@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use littleraft::Pending;
-use littleraft::cluster::{Member, Membership, Role};
 use littleraft::error::MembersError;
+use littleraft::membership::{Member, Membership, Role};
 use littleraft::raw::RawStateMachine;
 
 use super::world::World;

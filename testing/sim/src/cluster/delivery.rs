@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::Message;
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::Message;
 use littleraft_core::message::Body;
 use littleraft_engine::EngineInput;
 

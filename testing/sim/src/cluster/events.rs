@@ -2,8 +2,8 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::Message;
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::Message;
 use littleraft_core::Codec;
 
 use super::world::{SimEvent, World};

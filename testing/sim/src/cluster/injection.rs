@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::cluster::ReplicaId;
 use littleraft::error::StopReason;
 use littleraft::internal::NodeInput;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::message::{Body, RequestVote, VoteKind};
 use littleraft_core::{Change, Input, LogId, MemberId, Role};

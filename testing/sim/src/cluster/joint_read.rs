@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::cluster::{ReplicaId, Role};
 use littleraft::config::Timing;
+use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Change, Input};
 use littleraft_engine::EngineInput;

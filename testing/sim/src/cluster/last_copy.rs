@@ -6,7 +6,7 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 
 use super::checks::LogImage;

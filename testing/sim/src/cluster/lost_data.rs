@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-use littleraft::cluster::{Membership, ReplicaId};
+use littleraft::membership::{Membership, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Change, Member, Raft};
 use littleraft_engine::Corruption as Found;

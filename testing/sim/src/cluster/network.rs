@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use littleraft::cluster::{Member, Message};
+use littleraft::membership::Member;
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::Message;
 use littleraft_core::Change;
 
 use super::fault::Fault;

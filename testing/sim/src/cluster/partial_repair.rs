@@ -133,7 +133,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.checks.members();
         let belongs = |id: &&u64| {
             members
-                .member(littleraft::cluster::ReplicaId(**id))
+                .member(littleraft::membership::ReplicaId(**id))
                 .is_some()
         };
         let running = well.iter().filter(belongs);

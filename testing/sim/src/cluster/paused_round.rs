@@ -4,8 +4,8 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::Message;
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::Message;
 use littleraft_core::message::Body;
 
 use super::fault::Fault;

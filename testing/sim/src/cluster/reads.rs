@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use littleraft::Pending;
-use littleraft::cluster::ReplicaId;
 use littleraft::error::ReadError;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_engine::{ReadTask, Responder, Wait};
 

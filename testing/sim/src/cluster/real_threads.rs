@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft::cluster::MemoryCluster;
 use littleraft::config::Config;
 use littleraft::error::ProposeError;
 use littleraft::internal::WalStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Pending, Replica};
 use littleraft_wal::Options;
 

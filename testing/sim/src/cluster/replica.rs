@@ -8,12 +8,13 @@ use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::{io, mem};
 
 use bytes::Bytes;
-use littleraft::cluster::{Message, ReplicaId};
 use littleraft::error::{StopReason, StorageError};
 use littleraft::internal::{Job, Node, NodeInput, Running, WalStorage};
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::{SnapshotFiles, SnapshotMeta, Storage, Write};
+use littleraft::transport::Message;
 use littleraft_core::message::SnapshotOutcome;
 use littleraft_core::{Entry, Input, MemberId, Now, Raft};
 use littleraft_engine::join::Mode;

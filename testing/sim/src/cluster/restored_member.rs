@@ -4,7 +4,7 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;

@@ -2,9 +2,9 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
 use littleraft::error::StopReason;
 use littleraft::internal::{Job, NodeInput};
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 use littleraft_engine::Corruption;

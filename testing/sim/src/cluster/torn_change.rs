@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use littleraft::cluster::{Member, Membership, Role};
+use littleraft::membership::{Member, Membership, Role};
 use littleraft::raw::RawStateMachine;
 
 use super::fault::Fault;

@@ -3,8 +3,8 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
 use littleraft::internal::NodeInput;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_engine::Corruption;
 

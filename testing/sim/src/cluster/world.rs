@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::io;
 
-use littleraft::cluster::{Member, Message};
 use littleraft::config::Timing;
+use littleraft::membership::Member;
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::Message;
 use littleraft_core::{Input, Leases, MemberId};
 use littleraft_engine::EngineInput;
 

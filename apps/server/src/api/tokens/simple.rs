@@ -14,7 +14,7 @@ use bytes::Bytes;
 use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode,
 };
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use rcgen::{KeyPair, PKCS_ED25519};
 
 use super::{Claims, now};

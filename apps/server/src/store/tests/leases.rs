@@ -1,6 +1,6 @@
 //! Lease expiry and persistence.
 
-use littleraft::cluster::MemberId;
+use littleraft::membership::MemberId;
 use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use littleraft::cluster::MemoryCluster;
+use littleraft::transport::MemoryCluster;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;

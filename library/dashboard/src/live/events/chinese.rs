@@ -1,6 +1,6 @@
 //! Chinese translations of the events.
 
-use littleraft::cluster::{Member, Role};
+use littleraft::membership::{Member, Role};
 use littleraft::status::{
     Campaign, Event, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,
 };

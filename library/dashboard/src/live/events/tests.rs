@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use littleraft::cluster::{Member, Membership, Replacement, ReplicaId, Role};
+use littleraft::membership::{Member, Membership, Replacement, ReplicaId, Role};
 use littleraft::raw::LogId;
 use littleraft::status::{Campaign, IgnoreReason, Repair, StepDown, TransferReason, VoteRejection};
 

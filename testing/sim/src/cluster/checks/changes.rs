@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::cluster::Membership;
+use littleraft::membership::Membership;
 use littleraft::raw::LogId;
 use littleraft::storage::{SnapshotMeta, Write};
 use littleraft_core::MemberId;

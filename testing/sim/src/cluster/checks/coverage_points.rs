@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::cluster::{Membership, Message, ReplicaId};
+use littleraft::membership::{Membership, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft::status::State;
+use littleraft::transport::Message;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 
 use super::image::LogImage;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::cluster::Message;
+use littleraft::transport::Message;
 use littleraft_core::message::{Body, VoteKind};
 use littleraft_core::{MemberId, State};
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use littleraft::cluster::Membership;
 use littleraft::error::StorageError;
+use littleraft::membership::Membership;
 use littleraft::raw::LogId;
 use littleraft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
 use littleraft_core::{HardState, Identity, Restored};

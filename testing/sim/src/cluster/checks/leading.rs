@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use littleraft::cluster::{Membership, Message, ReplicaId};
+use littleraft::membership::{Membership, ReplicaId};
 use littleraft::status::State;
+use littleraft::transport::Message;
 use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
 use littleraft_core::{Entry, MemberId};
 

@@ -17,8 +17,8 @@ mod witnesses;
 
 use std::collections::BTreeMap;
 
-use littleraft::cluster::Message;
 use littleraft::storage::Write;
+use littleraft::transport::Message;
 use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId};
 
 use self::changes::Changes;

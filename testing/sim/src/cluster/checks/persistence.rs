@@ -1,7 +1,7 @@
 //! Checks that replicas persist before replying: any state that a message reports must already be
 //! on the sender's disk.
 
-use littleraft::cluster::Message;
+use littleraft::transport::Message;
 use littleraft_core::HardState;
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use littleraft::cluster::ReplicaId;
+use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_engine::join::Mode;
 
