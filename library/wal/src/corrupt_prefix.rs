@@ -5,12 +5,12 @@ use std::path::Path;
 use bytes::BytesMut;
 use littleraft_core::{SnapshotMeta, Write};
 
+use crate::body::encode_write;
 use crate::crash_recovery::intact_suffix;
 use crate::directory::{check_unlisted, lock, make_first_segment};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::manifest::{LogOffset, Manifest, SegmentList};
-use crate::record::encode_write;
 use crate::segment::{SEGMENT_HEADER_BYTES, batch_bytes, segment_name, segment_path};
 use crate::suffix::Suffix;
 use crate::wal::APPEND_BYTES_MAX;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::body::{BadRecord, Record, decode_record};
 use crate::disk::Disk;
 use crate::error::{Corruption, OpenError, unless_corrupt};
 use crate::identity::other_format;
 use crate::log_state::{LogState, Run};
 use crate::manifest::{LogOffset, SegmentList};
-use crate::record::{BadRecord, Record, decode_record};
 use crate::segment::{
     ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, HeaderState, SEGMENT_HEADER_BYTES, Segment,
     SegmentHeader, batch_bytes, segment_identity, segment_path,

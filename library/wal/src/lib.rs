@@ -12,15 +12,16 @@
 //! `FORMAT.md` describes the files and their invariants. Start with `wal.rs`, which opens the log
 //! and appends to it.
 //!
-//! - `segment.rs` and `record.rs` define the encoding.
+//! - `segment.rs` and `body.rs` define the encoding.
 //! - `log_state.rs` holds the in-memory state of the log.
 //! - `crash_recovery.rs` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
 //! - `snapshot.rs` stores snapshots, independently of the log.
-//! - `survivor.rs` and `recovery_plan.rs` implement quorum-loss recovery.
+//! - `open.rs` and `recovery_plan.rs` implement quorum-loss recovery.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 //! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
+mod body;
 mod corrupt_dir;
 mod corrupt_prefix;
 mod crash_recovery;
@@ -31,16 +32,15 @@ mod identity;
 mod log_state;
 mod maintenance;
 mod manifest;
+mod open;
 mod platform;
 mod reader;
 mod real_disk;
-mod record;
 mod recovery_plan;
 mod segment;
 mod small_file;
 mod snapshot;
 mod suffix;
-mod survivor;
 mod wal;
 
 #[cfg(test)]
@@ -52,10 +52,10 @@ pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use maintenance::Maintainer;
+pub use open::{OfflineWal, Rewrite};
 pub use reader::Reader;
 pub use real_disk::RealDisk;
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
-pub use survivor::{OfflineWal, Rewrite};
 pub use wal::{Appended, Options, RecoveredLog, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.

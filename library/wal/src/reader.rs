@@ -5,10 +5,10 @@ use std::sync::{Arc, PoisonError};
 use bytes::Bytes;
 use littleraft_core::Entry;
 
+use crate::body::decode_entry;
 use crate::error::{Corruption, OpenError, ReadError};
 use crate::log_state::{LogState, Run};
 use crate::maintenance::Shared;
-use crate::record::decode_entry;
 use crate::segment::Segment;
 
 /// A handle for reading durable entries from any thread. The handle is cheap to clone. After the

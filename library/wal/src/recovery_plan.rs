@@ -14,10 +14,10 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Identity, ReplicaId, Write};
 
+use crate::body::{Record, decode_record, encode_write};
 use crate::disk::Disk;
 use crate::error::{AppendError, Corruption, OpenError};
 use crate::identity::{self, other_format};
-use crate::record::{Record, decode_record, encode_write};
 use crate::small_file::{SmallFile, encode_small_file};
 use crate::{FORMAT_VERSION, Wal};
 

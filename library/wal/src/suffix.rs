@@ -6,7 +6,7 @@
 
 use littleraft_core::{Entry, HardState};
 
-use crate::record::Record;
+use crate::body::Record;
 
 #[derive(Clone, Default)]
 pub(crate) struct Suffix {

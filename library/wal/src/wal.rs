@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use bytes::{BufMut, BytesMut};
 use littleraft_core::{Identity, Restored, Write};
 
+use crate::body::{encode_opening, encode_write, entry_is_sound};
 use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
 use crate::directory::{create, lock, make_durable};
 use crate::disk::{Disk, DiskFile};
@@ -17,7 +18,6 @@ use crate::log_state::{LogState, Run};
 use crate::maintenance::{Index, Maintainer, MaintenanceState, Shared};
 use crate::manifest::{LogOffset, Manifest};
 use crate::reader::Reader;
-use crate::record::{encode_opening, encode_write, entry_is_sound};
 use crate::recovery_plan::Plan;
 use crate::segment::{
     ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment,
