@@ -102,6 +102,12 @@ impl From<littleraft_wal::OpenError> for RecoverError {
     }
 }
 
+impl From<littleraft_wal::AppendError> for RecoverError {
+    fn from(error: littleraft_wal::AppendError) -> Self {
+        Self::Storage(StorageError::fatal(error))
+    }
+}
+
 impl From<littleraft_wal::SnapshotError> for RecoverError {
     fn from(error: littleraft_wal::SnapshotError) -> Self {
         Self::Storage(match error {

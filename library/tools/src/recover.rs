@@ -13,12 +13,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use littleraft::internal::{now, random};
 use littleraft_core::{
-    Codec, Entry, EntryKind, HardState, LogId, Member, Membership, ReplicaId, Restored, Role,
-    SnapshotMeta, Write,
+    Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
+    Role, SnapshotMeta, Write,
 };
 use littleraft_engine::newest_membership;
 use littleraft_engine::raw::DurableStateMachine;
-use littleraft_wal::{Disk, Options, RealDisk, Rewrite, SnapshotStore};
+use littleraft_wal::{Disk, Options, RealDisk, SnapshotStore};
 
 use crate::error::RecoverError;
 
@@ -93,9 +93,6 @@ pub struct Survivor {
     /// Whether the log ends in a torn write. The write was never acknowledged, and is truncated at
     /// the next startup.
     pub is_torn: bool,
-    /// Whether a crash interrupted a recovery. The replica already belongs to `cluster`, and the
-    /// next startup or another call to [`recover_cluster`] completes the recovery.
-    pub is_unfinished: bool,
 }
 
 /// The result of a quorum-loss recovery.
@@ -130,8 +127,8 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// directories.
 ///
 /// The operation is crash-safe and idempotent. After a crash, the directory belongs to either the
-/// old or the new cluster, and calling the function again completes the recovery. The function has
-/// no effect if the directory has already been recovered and the replica is still the only voter.
+/// old or the new cluster, because the recovery is one append to the log. The function has no
+/// effect if the directory has already been recovered and the replica is still the only voter.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/three.rs"));
@@ -207,19 +204,9 @@ pub fn recover_cluster_in(
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
     let found = LockedDirectory::read(env, dir)?;
-    if found.survivor.is_unfinished {
-        return found.finish();
-    }
     let own = found.own()?;
     if found.is_alone() {
-        return if found.log.is_recovered() {
-            Ok(found.recovered(own))
-        } else {
-            Err(RecoverError::Alone {
-                replica: own.id,
-                dir: found.dir,
-            })
-        };
+        return found.confirm(own);
     }
     found.check_machine(recovery)?;
     found.rewrite(own, recovery)
@@ -268,7 +255,6 @@ impl LockedDirectory {
             snapshot: snapshot.map(|base| base.position),
             membership,
             is_torn: log.torn().is_some(),
-            is_unfinished: log.is_unfinished(),
         };
         Ok(Self {
             env,
@@ -308,21 +294,19 @@ impl LockedDirectory {
         voters.eq([self.log.identity().member_id()])
     }
 
-    fn recovered(self, member: Member) -> Recovered {
-        Recovered {
-            cluster: self.survivor.cluster,
-            survivor: self.survivor,
-            member,
+    /// Accepts a repeated recovery, and rejects the only voter of any other cluster.
+    fn confirm(self, member: Member) -> Result<Recovered, RecoverError> {
+        let (survivor, dir) = (self.survivor, self.dir);
+        if survivor.membership.settings_hash != recovered_hash(survivor.cluster) {
+            let replica = member.id;
+            return Err(RecoverError::Alone { replica, dir });
         }
-    }
-
-    fn finish(self) -> Result<Recovered, RecoverError> {
-        let (own, survivor) = (self.own()?, self.survivor);
-        self.log.finish()?;
+        // The earlier recovery may have been killed before it synced its append.
+        self.log.open()?.checkpoint()?;
         Ok(Recovered {
             cluster: survivor.cluster,
             survivor,
-            member: own,
+            member,
         })
     }
 
@@ -363,12 +347,15 @@ impl LockedDirectory {
             version: self.survivor.membership.version + 1,
             members: vec![own.clone()],
             cluster,
-            // The survivor must not take the old cluster for the original of a duplicate.
-            settings_hash: cluster,
+            settings_hash: recovered_hash(cluster),
             ..self.survivor.membership
         };
         let write = self.alone(&membership, recovery);
-        self.log.rewrite(Rewrite { cluster, write })?;
+        let identity = Identity {
+            cluster,
+            ..self.log.identity()
+        };
+        self.log.open()?.set_identity(&identity, &[&write])?;
         Ok(Recovered {
             survivor: self.survivor,
             cluster,
@@ -402,6 +389,13 @@ impl LockedDirectory {
             entries: entries.into(),
         }
     }
+}
+
+/// Returns the settings hash of a recovered cluster. It differs from that of the old cluster, so
+/// that the survivor does not consider itself a duplicate of that cluster. It also differs from the
+/// cluster id, which is the hash of a restored cluster.
+fn recovered_hash(cluster: u64) -> u64 {
+    !cluster
 }
 
 /// Returns whether the log contains the entry at `at`, or starts right after it.

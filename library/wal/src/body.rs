@@ -1,64 +1,62 @@
-//! The records in a batch's body: the state of the log at the start of a segment, followed by
-//! writes.
-
-use std::collections::VecDeque;
+//! The body of a batch: the state of the log if the batch opens a segment, followed by writes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Entry, HardState, SnapshotMeta, Write};
+use minicbor::{Decode, Encode};
 
 use crate::log_state::{LogState, Run, Span};
-
-const OPENING: u8 = 1;
-const WRITE: u8 = 2;
+use crate::segment::HEADER_BYTES;
 
 /// The size of an entry's frame, which holds its length and a checksum of everything except the
 /// payload. The payload has its own checksum.
-pub(crate) const FRAME_BYTES: usize = 8;
+const FRAME_BYTES: usize = 8;
 
 /// The entries of a large write are indexed in runs of this many bytes, so that reading an entry
 /// near the end of the write does not require scanning from the start.
 const RUN_BYTES: usize = 64 << 10;
 
-/// One record of a batch.
-pub(crate) enum Record {
+/// A decoded body.
+pub(crate) struct Body {
     /// The state of the log at the start of the segment.
-    Opening(LogState),
-    /// A write. `runs` holds the locations of its entries, relative to the start of the body.
-    Write {
-        hard_state: HardState,
-        base: Option<SnapshotMeta>,
-        entries: Vec<Entry>,
-        runs: Vec<Run>,
-    },
+    pub(crate) opening: Option<LogState>,
+    /// The writes, and the locations of their entries relative to the start of the body.
+    pub(crate) writes: Vec<(Write, Vec<Run>)>,
 }
 
-/// The reason why a batch body with a valid checksum cannot be decoded.
-pub(crate) enum BadRecord {
-    Decode(DecodeError),
-    Entry(u64),
+/// The part of a write that precedes its entries.
+#[derive(Encode, Decode)]
+struct WriteHeader {
+    #[n(0)]
+    hard_state: HardState,
+    #[n(1)]
+    base: Option<Box<SnapshotMeta>>,
+    #[n(2)]
+    entry_count: usize,
 }
 
-impl From<DecodeError> for BadRecord {
-    fn from(error: DecodeError) -> Self {
-        Self::Decode(error)
-    }
+/// Replaces the contents of `out` with a batch whose header is left blank. An opening batch also
+/// has a blank segment header before it. Returns the locations of each write's entries, relative to
+/// the start of the body.
+pub(crate) fn encode_batch(
+    out: &mut BytesMut,
+    opening: Option<LogState>,
+    writes: &[&Write],
+) -> Vec<Vec<Run>> {
+    let body = HEADER_BYTES * if opening.is_some() { 2 } else { 1 };
+    out.clear();
+    out.put_bytes(0, body);
+    Codec::encode(&opening, out);
+    let writes = writes.iter();
+    writes.map(|write| encode_write(write, body, out)).collect()
 }
 
-pub(crate) fn encode_opening(log: &LogState, out: &mut BytesMut) {
-    out.put_u8(OPENING);
-    log.hard_state.encode(out);
-    log.base.encode(out);
-    log.terms.encode(out);
-    log.last.encode(out);
-}
-
-/// Encodes the write into `out` and returns the locations of the write's entries. `body` is the
-/// offset in `out` at which the batch body starts.
-pub(crate) fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
-    out.put_u8(WRITE);
-    write.hard_state.encode(out);
-    write.base.encode(out);
-    (write.entries.len() as u32).encode(out);
+fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
+    let header = WriteHeader {
+        hard_state: write.hard_state,
+        base: write.base.clone(),
+        entry_count: write.entries.len(),
+    };
+    Codec::encode(&header, out);
     let mut runs = Vec::new();
     for entry in write.entries.iter() {
         let begin = out.len();
@@ -90,7 +88,7 @@ fn extend(runs: &mut Vec<Run>, index: u64, offset: usize, bytes: usize) {
 fn encode_entry(entry: &Entry, out: &mut BytesMut) {
     let begin = out.len();
     out.put_u64_le(0);
-    entry.encode(out);
+    Codec::encode(entry, out);
     let length = out.len() - begin - FRAME_BYTES;
     let fixed = begin + FRAME_BYTES..out.len() - entry.payload.len();
     let checksum = crc32c::crc32c(&out[fixed]);
@@ -120,38 +118,33 @@ pub(crate) fn entry_is_sound(entry: &Entry) -> bool {
     crc32c::crc32c(&entry.payload) == entry.checksum
 }
 
-/// Decodes one record from the front of `input`, which is the remainder of a body of `total` bytes.
-pub(crate) fn decode_record(input: &mut Bytes, total: usize) -> Result<Record, BadRecord> {
-    match u8::decode(input)? {
-        OPENING => Ok(Record::Opening(LogState {
-            hard_state: Codec::decode(input)?,
-            base: Codec::decode(input)?,
-            terms: Codec::decode(input)?,
-            last: Codec::decode(input)?,
-            memberships: Vec::new(),
-            runs: VecDeque::new(),
-        })),
-        WRITE => decode_write(input, total),
-        other => Err(DecodeError::Invalid(format!("unknown log record {other}")).into()),
+pub(crate) fn decode_body(mut input: Bytes) -> Result<Body, DecodeError> {
+    let total = input.len();
+    let opening = Codec::decode(&mut input)?;
+    let mut writes = Vec::new();
+    while !input.is_empty() {
+        writes.push(decode_write(&mut input, total)?);
     }
+    Ok(Body { opening, writes })
 }
 
-fn decode_write(input: &mut Bytes, total: usize) -> Result<Record, BadRecord> {
-    let hard_state = Codec::decode(input)?;
-    let base = Codec::decode(input)?;
-    let count = u32::decode(input)?;
+/// Decodes a write from the front of `input`, which is the remainder of a body of `total` bytes.
+fn decode_write(input: &mut Bytes, total: usize) -> Result<(Write, Vec<Run>), DecodeError> {
+    let header: WriteHeader = Codec::decode(input)?;
     let (mut entries, mut runs) = (Vec::new(), Vec::new());
-    for _ in 0..count {
+    for _ in 0..header.entry_count {
         let offset = total - input.len();
-        let entry = decode_entry(input).ok_or(BadRecord::Entry(offset as u64))?;
+        let invalid = || DecodeError::Invalid("an entry does not match its checksum".into());
+        let entry = decode_entry(input).ok_or_else(invalid)?;
         let bytes = total - input.len() - offset;
         extend(&mut runs, entry.position.index, offset, bytes);
         entries.push(entry);
     }
-    Ok(Record::Write {
-        hard_state,
-        base,
-        entries,
-        runs,
-    })
+    let write = Write {
+        number: 0,
+        hard_state: header.hard_state,
+        base: header.base,
+        entries: entries.into(),
+    };
+    Ok((write, runs))
 }

@@ -9,10 +9,10 @@ use crate::crash_recovery::readable_part;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{OpenError, unless_corrupt};
+use crate::identity;
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
 use crate::segment::segment_number;
-use crate::wal::Wal;
 
 /// The readable part of a stopped replica's data directory. The directory stays locked until this
 /// value is dropped.
@@ -48,7 +48,7 @@ impl CorruptDirectory {
             return Ok(Self::default());
         }
         let lock = lock(disk, dir)?;
-        let identity = unless_corrupt(Wal::identity(disk, dir))?.flatten();
+        let identity = unless_corrupt(identity::load(disk, dir))?.flatten();
         let log = match &identity {
             Some(identity) => read_log(disk, dir, identity.directory_id)?,
             None => Default::default(),
@@ -78,7 +78,7 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
 fn deletion_rank(name: &str) -> Option<u8> {
     match name {
         "manifest" => Some(0),
-        "snapshots" | "recovered" => Some(1),
+        "snapshots" => Some(1),
         _ if segment_number(name).is_some() => Some(2),
         "identity" => Some(3),
         _ => None,

@@ -2,26 +2,25 @@
 
 use std::path::Path;
 
-use bytes::BytesMut;
-use littleraft_core::{SnapshotMeta, Write};
+use littleraft_core::{Entry, SnapshotMeta, Write};
 
-use crate::body::encode_write;
 use crate::crash_recovery::intact_suffix;
-use crate::directory::{check_unlisted, lock, make_first_segment};
+use crate::directory::{check_unlisted, lock, start_log};
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::manifest::{LogOffset, Manifest, SegmentList};
-use crate::segment::{SEGMENT_HEADER_BYTES, batch_bytes, segment_name, segment_path};
+use crate::manifest::Manifest;
+use crate::segment::{segment_name, segment_path};
 use crate::suffix::Suffix;
 use crate::wal::APPEND_BYTES_MAX;
 
-/// The free space in the new segment, so that the next append needs no further one.
-const FREE_BYTES: u64 = 32 << 10;
+/// Half of this is free in the new segment, so that the next append needs no further one.
+const UNIT_BYTES: u64 = 64 << 10;
 
 /// Atomically drops the entries up to `state`, which must describe a durable and verified state.
 ///
-/// Returns `false` and changes nothing unless the log is corrupt, and all records from the write of
-/// the state's last entry onward are intact. The vote and all later entries are kept.
+/// Returns `false` and changes nothing unless the log is corrupt, and all batches from the write of
+/// the state's last entry onward are intact. The identity, the vote and all later entries
+/// are kept.
 ///
 /// # Errors
 ///
@@ -53,39 +52,26 @@ pub fn drop_corrupt_prefix(
         first: state.position.index,
         ..Suffix::default()
     };
-    let suffix = intact_suffix(disk, dir, directory_id, listed, &empty)?;
-    let Some(body) = suffix.and_then(|suffix| encode(&suffix, state)) else {
+    let Some((identity, suffix)) = intact_suffix(disk, dir, directory_id, listed, &empty)? else {
         return Ok(false);
     };
-
+    let Some(write) = log_after(state, &suffix) else {
+        return Ok(false);
+    };
     // Skip a number, so that a segment that a crash leaves here does not fail the check above.
-    let (segment, offset) = (
-        next + 1,
-        (SEGMENT_HEADER_BYTES + batch_bytes(body.len())) as u64,
-    );
-    let (last_bytes, synced) = (offset + FREE_BYTES, LogOffset { segment, offset });
-    make_first_segment(disk, dir, directory_id, segment, last_bytes, &body).map_err(failed)?;
-    manifest
-        .change(SegmentList {
-            first: segment,
-            last: segment,
-            last_bytes,
-            synced,
-        })
-        .map_err(failed)?;
+    let listed = start_log(disk, dir, &identity, next + 1, UNIT_BYTES, &[&write])?;
+    manifest.change(listed).map_err(failed)?;
     Ok(true)
 }
 
-/// Encodes the log after `state` as one write, if the suffix continues that state.
-fn encode(suffix: &Suffix, state: &SnapshotMeta) -> Option<BytesMut> {
+/// Returns the log after `state` as one write, if the suffix continues that state.
+fn log_after(state: &SnapshotMeta, suffix: &Suffix) -> Option<Write> {
     let (last_applied, later) = suffix.entries.split_first()?;
-    let write = Write {
+    let bytes: usize = later.iter().map(Entry::bytes).sum();
+    (last_applied.position == state.position && bytes <= APPEND_BYTES_MAX).then(|| Write {
         number: 0,
         hard_state: suffix.hard_state,
         base: Some(Box::new(state.clone())),
         entries: later.into(),
-    };
-    let mut body = BytesMut::new();
-    encode_write(&write, 0, &mut body);
-    (last_applied.position == state.position && body.len() <= APPEND_BYTES_MAX).then_some(body)
+    })
 }

@@ -4,24 +4,27 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use littleraft_core::Identity;
 
-use crate::body::{BadRecord, Record, decode_record};
+use crate::body::{Body, decode_body};
 use crate::disk::Disk;
 use crate::error::{Corruption, OpenError, unless_corrupt};
-use crate::identity::other_format;
-use crate::log_state::{LogState, Run};
+use crate::log_state::LogState;
 use crate::manifest::{LogOffset, SegmentList};
+use crate::record::Record;
 use crate::segment::{
-    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, HeaderState, SEGMENT_HEADER_BYTES, Segment,
-    SegmentHeader, batch_bytes, segment_identity, segment_path,
+    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, segment_path,
 };
 use crate::suffix::Suffix;
 
 const WINDOW_BYTES: u64 = 1 << 20;
+/// The offset of a segment's first batch.
+const FIRST_BATCH: u64 = HEADER_BYTES as u64;
 
 /// A torn write that a crash left at the end of the log. The write was never acknowledged, and
 /// crash recovery has truncated it.
@@ -46,6 +49,8 @@ impl fmt::Display for Torn {
 
 /// The result of crash recovery.
 pub(crate) struct ScanResult {
+    /// The identity in the newest batch.
+    pub(crate) identity: Identity,
     pub(crate) log: LogState,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     /// The newest segment that holds a valid batch.
@@ -53,8 +58,8 @@ pub(crate) struct ScanResult {
     /// The end of its valid batches.
     pub(crate) end: u64,
     pub(crate) chain: Chain,
-    /// The newest batch, if any. It may not have been synced.
-    pub(crate) newest_batch: Option<std::ops::Range<u64>>,
+    /// The newest batch. It may not have been synced.
+    pub(crate) newest_batch: Range<u64>,
     /// Whether the next batch must start a new segment, because a torn write follows `end`.
     pub(crate) must_roll: bool,
     pub(crate) torn: Option<Torn>,
@@ -65,7 +70,8 @@ pub(crate) struct ScanResult {
 /// The end of a segment's valid batches.
 struct End {
     offset: u64,
-    newest: Option<std::ops::Range<u64>>,
+    /// The location and the identity of the last one.
+    newest: Option<(Range<u64>, Identity)>,
     torn: bool,
 }
 
@@ -91,15 +97,16 @@ pub(crate) fn readable_part(
     Ok(found.map_or(scan.log, |found| found.log))
 }
 
-/// Replays the records that follow the last corruption into a copy of `empty`. The end of the log
-/// is checked as in [`recover`]. Returns `None` if the log is intact, or if its end is not.
+/// Replays the writes that follow the last corruption into a copy of `empty`, and returns it with
+/// the log's identity. The end of the log is checked as in [`recover`]. Returns `None` if the log
+/// is intact, or if its end is not.
 pub(crate) fn intact_suffix(
     disk: &dyn Disk,
     dir: &Path,
     directory_id: u64,
     listed: SegmentList,
     empty: &Suffix,
-) -> Result<Option<Suffix>, OpenError> {
+) -> Result<Option<(Identity, Suffix)>, OpenError> {
     let start = LogOffset {
         segment: listed.first,
         offset: 0,
@@ -116,11 +123,13 @@ pub(crate) fn intact_suffix(
             ..listed
         };
         let Corruption { file, offset, .. } = match read_segments(disk, dir, rest, &mut scan) {
-            Ok(_) => return Ok(scan.suffix.filter(|_| from != start)),
+            Ok(_) if from == start => break,
+            Ok(found) => return Ok(scan.suffix.map(|suffix| (found.identity, suffix))),
             Err(OpenError::Corrupt(corruption)) => corruption,
             Err(error) => return Err(error),
         };
-        let segment = (from.segment..=listed.last).find(|it| segment_path(dir, *it) == file);
+        let segment =
+            (from.segment..=listed.last).find(|number| segment_path(dir, *number) == file);
         let Some(segment) = segment else { break };
         let found = LogOffset { segment, offset };
         // Corruption at offset zero concerns the whole segment.
@@ -174,16 +183,16 @@ fn read_segments(
             let what = "the segment is empty, but a later segment exists";
             return Err(Corruption::new(&segment.path, 0, what).into());
         }
-        if found.newest.is_none() {
+        let Some(newest) = found.newest else {
             // The segment's first write is torn, so the segment counts as unused.
             spare = Some(segment.clone());
             must_roll = true;
             break;
-        }
+        };
         held.push(segment.clone());
-        end = Some(found);
+        end = Some(newest);
     }
-    let (Some(active), Some(end)) = (held.last().cloned(), end) else {
+    let (Some(active), Some((newest_batch, identity))) = (held.last().cloned(), end) else {
         let file = segment_path(dir, listed.first);
         return Err(Corruption::new(file, 0, "the first segment of the log is empty").into());
     };
@@ -199,15 +208,16 @@ fn read_segments(
     if let Some(spare) = &spare {
         check_length(spare, spare.bytes, listed.last_bytes)?;
     }
-    check_synced(dir, listed.synced, &active, end.offset)?;
+    check_synced(dir, listed.synced, &active, newest_batch.end)?;
     scan.check_log(&active)?;
     Ok(ScanResult {
+        identity,
         log: std::mem::take(&mut scan.log),
         segments: held.into_iter().map(|held| (held.number, held)).collect(),
         active,
-        end: end.offset,
+        end: newest_batch.end,
         chain: scan.chain,
-        newest_batch: end.newest,
+        newest_batch,
         must_roll,
         torn,
         spare,
@@ -302,45 +312,37 @@ fn open_segment(
     Ok((segment, header))
 }
 
+/// Returns `None` for zeros, stale data in a recycled file, or a torn or corrupt header.
 pub(crate) fn read_header(
     segment: &Segment,
     directory_id: u64,
 ) -> Result<Option<SegmentHeader>, OpenError> {
-    let mut header = [0; SEGMENT_HEADER_BYTES];
+    let mut header = [0; HEADER_BYTES];
     let filled = segment
         .file
         .read_at(&mut header, 0)
         .map_err(|error| OpenError::io(&segment.path, error))?;
-    let identity = segment_identity(directory_id, segment.number);
-    match SegmentHeader::parse(&header[..filled], identity) {
-        HeaderState::InUse(header) => Ok(Some(header)),
-        HeaderState::Unused => Ok(None),
-        HeaderState::Newer(version) => Err(other_format(&segment.path, version)),
-    }
+    let header = SegmentHeader::from_record(&header[..filled]).ok();
+    Ok(header.filter(|own| (own.directory_id, own.segment) == (directory_id, segment.number)))
 }
 
 /// The state of a scan along the chain of batches.
+#[derive(Default)]
 struct Scan {
     log: LogState,
     chain: Chain,
     directory_id: u64,
     /// The length of the corrupt part at the start of the oldest segment.
     skipped_bytes: u64,
-    /// Receives the records instead of `log`, if the scan may start after a corruption.
+    /// Receives the writes instead of `log`, if the scan may start after a corruption.
     suffix: Option<Suffix>,
 }
 
 impl Scan {
     fn new(directory_id: u64) -> Self {
         Self {
-            log: LogState::default(),
-            chain: Chain {
-                next: 0,
-                checksum: 0,
-            },
             directory_id,
-            skipped_bytes: 0,
-            suffix: None,
+            ..Self::default()
         }
     }
 
@@ -359,86 +361,68 @@ impl Scan {
             let what = "the segment does not continue the previous one";
             return Err(Corruption::new(&segment.path, 0, what).into());
         }
-        let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
-        let mut offset = SEGMENT_HEADER_BYTES as u64;
+        let mut offset = FIRST_BATCH;
         if oldest && self.skipped_bytes > 0 {
-            offset = self.skip_corruption(&mut window, identity)?;
+            offset = self.skip_corruption(&mut window)?;
         }
-        let mut newest = None;
+        let (mut newest, mut torn) = (None, false);
         while stop.is_none_or(|stop| offset < stop) {
-            let Some((header, body)) = self.batch_at(&mut window, identity, offset)? else {
-                let torn = self.is_torn(&mut window, identity, offset, stop.is_some(), oldest)?;
-                return Ok(End {
-                    offset,
-                    newest,
-                    torn,
-                });
+            let Some((identity, body)) = self.next_batch(&mut window, offset)? else {
+                torn = self.is_torn(&mut window, offset, stop.is_some(), oldest)?;
+                break;
             };
-            let first = offset == SEGMENT_HEADER_BYTES as u64;
-            if header.opening != first {
-                let what = "the log state record is missing or misplaced";
-                return Err(Corruption::new(&segment.path, offset, what).into());
-            }
-            let end = offset + batch_bytes(body.len()) as u64;
-            newest = Some(if first { 0 } else { offset }..end);
-            let place = BatchLocation {
-                segment,
-                body: offset + BATCH_HEADER_BYTES as u64,
-                oldest,
-            };
-            self.replay(body, &place)?;
-            self.chain = Chain {
-                next: header.number + 1,
-                checksum: header.checksum,
-            };
+            let end = offset + (HEADER_BYTES + body.len()).next_multiple_of(ALIGNMENT) as u64;
+            self.replay(body, segment.number, offset, oldest)
+                .map_err(|what| Corruption::new(&segment.path, offset, what))?;
+            // The first batch was written together with the segment header.
+            let start = if offset == FIRST_BATCH { 0 } else { offset };
+            newest = Some((start..end, identity));
             offset = end;
         }
         Ok(End {
             offset,
             newest,
-            torn: false,
+            torn,
         })
     }
 
     /// Continues the chain at the first batch after the corrupt part, and returns its offset.
-    fn skip_corruption(
-        &mut self,
-        window: &mut Window<'_>,
-        identity: u64,
-    ) -> Result<u64, OpenError> {
+    fn skip_corruption(&mut self, window: &mut Window<'_>) -> Result<u64, OpenError> {
         let from = self.skipped_bytes.next_multiple_of(ALIGNMENT as u64);
-        let Some((offset, batch)) = self.later_batch(window, identity, from)? else {
+        let Some((offset, batch)) = self.later_batch(window, from)? else {
             return Err(Corruption::new(&window.segment.path, 0, "no intact batch follows").into());
         };
-        self.chain = Chain {
-            next: batch.number,
-            checksum: batch.previous,
-        };
+        self.chain = batch.chain;
         Ok(offset)
     }
 
-    /// Returns the batch at `offset` if it is intact and continues the chain.
-    fn batch_at(
-        &self,
+    /// Returns the batch header in `bytes` if it is intact and belongs to `segment`.
+    fn batch_header(&self, bytes: &[u8], segment: &Segment) -> Option<BatchHeader> {
+        let header = BatchHeader::from_record(bytes).ok()?;
+        let is_own = header.identity.directory_id == self.directory_id;
+        (is_own && header.segment == segment.number).then_some(header)
+    }
+
+    /// Adds the batch at `offset` to the chain and returns its identity and body, if it is intact
+    /// and continues the chain.
+    fn next_batch(
+        &mut self,
         window: &mut Window<'_>,
-        identity: u64,
         offset: u64,
-    ) -> Result<Option<(BatchHeader, Bytes)>, OpenError> {
-        let header = BatchHeader::parse(window.at(offset, BATCH_HEADER_BYTES as u64)?, identity);
-        let Some(header) = header else {
+    ) -> Result<Option<(Identity, Bytes)>, OpenError> {
+        let segment = window.segment;
+        let header = self.batch_header(window.header_at(offset)?, segment);
+        let Some(header) = header.filter(|header| header.chain == self.chain) else {
             return Ok(None);
         };
-        let body = offset + BATCH_HEADER_BYTES as u64;
-        let continues = header.number == self.chain.next && header.previous == self.chain.checksum;
-        // Reject a length beyond the end of the file before allocating for it.
-        if !continues || body + u64::from(header.length) > window.segment.bytes {
+        let body = window.at(offset + HEADER_BYTES as u64, u64::from(header.length))?;
+        let chain = self.chain.extended(body);
+        if body.len() != header.length as usize || chain.checksum != header.checksum {
             return Ok(None);
         }
-        let bytes = window.at(body, u64::from(header.length))?;
-        let whole =
-            bytes.len() == header.length as usize && crc32c::crc32c(bytes) == header.body_checksum;
-        Ok(whole.then(|| (header, Bytes::copy_from_slice(bytes))))
+        self.chain = chain;
+        Ok(Some((header.identity, Bytes::copy_from_slice(body))))
     }
 
     /// Classifies the bytes at `offset`, which do not continue the chain of batches. Returns a
@@ -447,7 +431,6 @@ impl Scan {
     fn is_torn(
         &self,
         window: &mut Window<'_>,
-        identity: u64,
         offset: u64,
         followed: bool,
         oldest: bool,
@@ -457,21 +440,23 @@ impl Scan {
             let what = "the batch is invalid, but was synced before the next segment was started";
             return Err(Corruption::new(path, offset, what).into());
         }
-        if oldest && offset == SEGMENT_HEADER_BYTES as u64 {
+        if oldest && offset == FIRST_BATCH {
             let what = "the first batch is invalid, but was synced when the log was created";
             return Err(Corruption::new(path, offset, what).into());
         }
-        if let Some((later_batch, _)) =
-            self.later_batch(window, identity, offset + ALIGNMENT as u64)?
-        {
+        if let Some((later_batch, _)) = self.later_batch(window, offset + ALIGNMENT as u64)? {
             let path = &window.segment.path;
             let what = format!(
                 "the batch is invalid, but was synced before the batch at byte {later_batch}"
             );
             return Err(Corruption::new(path, offset, what).into());
         }
-        let bytes = window.at(offset, BATCH_HEADER_BYTES as u64)?;
-        Ok(BatchHeader::looks_like_torn_batch(bytes, identity))
+        let segment = window.segment;
+        let bytes = window.header_at(offset)?;
+        // An intact header of another segment is stale data in a recycled file.
+        let is_stale =
+            BatchHeader::from_record(bytes).is_ok() && self.batch_header(bytes, segment).is_none();
+        Ok(bytes.starts_with(BatchHeader::KIND) && !is_stale)
     }
 
     /// Searches the rest of the segment for a later batch, whose header proves that all earlier
@@ -479,20 +464,18 @@ impl Scan {
     fn later_batch(
         &self,
         window: &mut Window<'_>,
-        identity: u64,
         from: u64,
     ) -> Result<Option<(u64, BatchHeader)>, OpenError> {
-        let header_bytes = BATCH_HEADER_BYTES as u64;
+        let segment = window.segment;
         let mut offset = from;
-        while offset + header_bytes <= window.segment.bytes {
+        while offset + HEADER_BYTES as u64 <= segment.bytes {
             let bytes = window.at(offset, WINDOW_BYTES)?;
-            let places =
-                (0..(bytes.len() + 1).saturating_sub(BATCH_HEADER_BYTES)).step_by(ALIGNMENT);
+            let places = bytes.windows(HEADER_BYTES).step_by(ALIGNMENT);
             let count = places.len();
-            for place in places {
-                let header = BatchHeader::parse(&bytes[place..], identity);
-                if let Some(header) = header.filter(|it| it.number > self.chain.next) {
-                    return Ok(Some((offset + place as u64, header)));
+            for (place, bytes) in places.enumerate() {
+                let header = self.batch_header(bytes, segment);
+                if let Some(header) = header.filter(|later| later.chain.next > self.chain.next) {
+                    return Ok(Some((offset + (place * ALIGNMENT) as u64, header)));
                 }
             }
             offset += (count.max(1) * ALIGNMENT) as u64;
@@ -504,73 +487,53 @@ impl Scan {
     /// nevertheless contains a batch after its start, then the segment was used and its start is
     /// corrupt.
     fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
-        let identity = segment_identity(self.directory_id, segment.number);
         let mut window = Window::new(segment);
-        let first = SEGMENT_HEADER_BYTES as u64;
-        if let Some((later_batch, _)) = self.later_batch(&mut window, identity, first)? {
+        if let Some((later_batch, _)) = self.later_batch(&mut window, FIRST_BATCH)? {
             let what = format!(
                 "the start of the segment is invalid, but was synced before the batch at byte \
                  {later_batch}"
             );
             return Err(Corruption::new(&segment.path, 0, what).into());
         }
-        let bytes = window.at(first, BATCH_HEADER_BYTES as u64)?;
-        // A batch header from another segment is stale data in a recycled file.
-        Ok(BatchHeader::names_segment(bytes, identity).then(|| Torn {
+        let first = self.batch_header(window.header_at(FIRST_BATCH)?, segment);
+        Ok(first.map(|_| Torn {
             file: segment.path.clone(),
             offset: 0,
         }))
     }
 
-    fn replay(&mut self, mut body: Bytes, place: &BatchLocation<'_>) -> Result<(), OpenError> {
-        let total = body.len();
-        while !body.is_empty() {
-            let offset = place.body + (total - body.len()) as u64;
-            let corrupt = |what: String| Corruption::new(&place.segment.path, offset, what);
-            let record = decode_record(&mut body, total).map_err(|bad| match bad {
-                BadRecord::Decode(error) => corrupt(format!("invalid record: {error}")),
-                BadRecord::Entry(offset) => Corruption::new(
-                    &place.segment.path,
-                    place.body + offset,
-                    "an entry does not match its checksum",
-                ),
-            })?;
-            self.apply(record, place)
-                .map_err(|what| corrupt(what.to_owned()))?;
+    /// Applies the body of the batch at `offset`, or returns a description of its corruption.
+    fn replay(
+        &mut self,
+        body: Bytes,
+        segment: u64,
+        offset: u64,
+        oldest: bool,
+    ) -> Result<(), String> {
+        let Body { opening, writes } =
+            decode_body(body).map_err(|error| format!("invalid batch: {error}"))?;
+        if opening.is_some() != (offset == FIRST_BATCH) {
+            return Err("the log state is missing or misplaced".into());
         }
-        Ok(())
-    }
-
-    fn apply(&mut self, record: Record, place: &BatchLocation<'_>) -> Result<(), &'static str> {
         if let Some(suffix) = &mut self.suffix {
-            suffix.apply(record);
+            writes.iter().for_each(|(write, _)| suffix.apply(write));
             return Ok(());
         }
-        match record {
-            Record::Opening(state) if place.oldest => self.log = state,
-            Record::Opening(state) => {
-                if !self.log.agrees(&state) {
-                    return Err(
-                        "the log state at the start of the segment does not match the \
-                         previous segments",
-                    );
-                }
+        match opening {
+            Some(state) if oldest => self.log = state,
+            Some(state) if !self.log.agrees(&state) => {
+                return Err("the log state does not match the previous segments".into());
             }
-            Record::Write {
-                hard_state,
-                base,
-                entries,
-                mut runs,
-            } => {
-                runs.iter_mut().for_each(|run| place.locate(run));
-                if !self.log.can_append_after(base.as_ref(), &entries) {
-                    return Err(
-                        "the entries in this record are not contiguous with the preceding log \
-                         entries",
-                    );
-                }
-                self.log.apply(hard_state, base.as_ref(), &entries, &runs);
+            _ => {}
+        }
+        for (write, mut runs) in writes {
+            if !self.log.can_apply(&write) {
+                return Err("the entries are not contiguous with the preceding ones".into());
             }
+            for run in &mut runs {
+                run.locate(segment, offset + HEADER_BYTES as u64);
+            }
+            self.log.apply(&write, &runs);
         }
         Ok(())
     }
@@ -588,20 +551,6 @@ impl Scan {
     }
 }
 
-/// The location of a batch's body.
-struct BatchLocation<'a> {
-    segment: &'a Segment,
-    body: u64,
-    oldest: bool,
-}
-
-impl BatchLocation<'_> {
-    fn locate(&self, run: &mut Run) {
-        run.span.segment = self.segment.number;
-        run.span.offset += self.body;
-    }
-}
-
 /// A sliding read buffer over a segment.
 struct Window<'a> {
     segment: &'a Segment,
@@ -616,6 +565,10 @@ impl<'a> Window<'a> {
             begin: 0,
             bytes: Vec::new(),
         }
+    }
+
+    fn header_at(&mut self, offset: u64) -> Result<&[u8], OpenError> {
+        self.at(offset, HEADER_BYTES as u64)
     }
 
     /// Returns `length` bytes at `offset`, or fewer at the end of the file. The allocation never

@@ -5,19 +5,22 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use bytes::{BufMut, BytesMut};
-use littleraft_core::Identity;
+use bytes::BytesMut;
+use littleraft_core::{Identity, Write};
 
 use crate::Options;
+use crate::body::encode_batch;
 use crate::crash_recovery::read_header;
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Corruption, OpenError};
 use crate::identity;
-use crate::maintenance::reserve;
+use crate::log_state::LogState;
+use crate::maintenance::{Shared, reserve};
 use crate::manifest::{LogOffset, Manifest, SegmentList};
+use crate::record::Record;
 use crate::segment::{
-    BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
-    segment_identity, segment_number, segment_path,
+    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, segment_number,
+    segment_path,
 };
 
 const FIRST_SEGMENT: u64 = 1;
@@ -39,85 +42,64 @@ pub(crate) fn create(
     options: &Options,
     identity: &Identity,
 ) -> Result<(), OpenError> {
-    identity::begin(disk, dir, identity)?;
-    let path = segment_path(dir, FIRST_SEGMENT);
-    make_first_segment(
+    identity::begin(disk, dir, identity)
+        .map_err(|error| OpenError::io(&identity::path(dir), error))?;
+    let listed = start_log(
         disk,
         dir,
-        identity.directory_id,
+        identity,
         FIRST_SEGMENT,
         options.first_bytes(),
         &[],
-    )
-    .map_err(|error| OpenError::io(&path, error))?;
-    let listed = SegmentList {
-        first: FIRST_SEGMENT,
-        last: FIRST_SEGMENT,
-        last_bytes: options.first_bytes(),
-        synced: LogOffset::default(),
-    };
+    )?;
     Manifest::create(disk, dir, identity.directory_id, listed)
-        .map_err(|error| OpenError::io(&dir.join("manifest"), error))?;
-    Ok(())
 }
 
-/// Durably creates a segment of `bytes` bytes that starts a new chain, with `body` as its batch.
-pub(crate) fn make_first_segment(
-    disk: &dyn Disk,
-    dir: &Path,
-    directory_id: u64,
-    number: u64,
-    bytes: u64,
-    body: &[u8],
-) -> io::Result<()> {
-    let file = reserve(disk, &segment_path(dir, number), bytes, true)?;
-    let identity = segment_identity(directory_id, number);
-    let chain = Chain {
-        next: 1,
-        checksum: 0,
-    };
-    let header = SegmentHeader {
-        identity,
-        previous_end: 0,
-        chain,
-        bytes,
-    };
-    let mut begin = BytesMut::from(&header.to_bytes()[..]);
-    begin.put_bytes(0, BATCH_HEADER_BYTES);
-    begin.put_slice(body);
-    BatchHeader::write(&mut begin[SEGMENT_HEADER_BYTES..], identity, chain, true);
-    file.write_at(&begin, 0)?;
-    file.sync_data()?;
-    disk.sync_dir(dir)
-}
-
-/// Syncs the recovered state before anything depends on it, and returns the files that can be
-/// recycled.
-///
-/// A killed process can leave its last write in the page cache, where the data is readable but not
-/// durable. After a failed fsync, the kernel may never write that data to disk. The manifest and
-/// the newest batch are therefore rewritten and synced.
-pub(crate) fn make_durable(
+/// Durably creates the segment `number` with a new log that consists of `writes`, and returns the
+/// manifest of that log. The segment's size is a multiple of `unit_bytes`, of which at least half
+/// a unit is free.
+pub(crate) fn start_log(
     disk: &dyn Disk,
     dir: &Path,
     identity: &Identity,
-    manifest: &Manifest,
-    newest_batch: Option<(&Segment, Range<u64>)>,
-    options: &Options,
-) -> Result<Vec<PathBuf>, OpenError> {
-    // Sync the manifest first, because its on-disk version may still list files that are removed
-    // below.
-    manifest
-        .write_again()
-        .map_err(|error| OpenError::io(manifest.path(), error))?;
-    let recycled = remove_leftovers(disk, dir, identity, manifest, options)?;
-    if let Some((active, batch)) = newest_batch {
-        write_again(active, batch).map_err(|error| OpenError::io(&active.path, error))?;
-    }
-    Ok(recycled)
+    number: u64,
+    unit_bytes: u64,
+    writes: &[&Write],
+) -> Result<SegmentList, OpenError> {
+    let mut data = BytesMut::new();
+    encode_batch(&mut data, Some(LogState::default()), writes);
+    let end = data.len().next_multiple_of(ALIGNMENT) as u64;
+    let bytes = (end + unit_bytes / 2).next_multiple_of(unit_bytes);
+    let header = SegmentHeader {
+        directory_id: identity.directory_id,
+        segment: number,
+        previous_end: 0,
+        chain: Chain::default(),
+        bytes,
+    };
+    data[..HEADER_BYTES].copy_from_slice(&header.to_record());
+    BatchHeader::write(&mut data[HEADER_BYTES..], *identity, number, header.chain);
+
+    let path = segment_path(dir, number);
+    let written = reserve(disk, &path, bytes, true).and_then(|file| {
+        file.write_at(&data, 0)?;
+        file.sync_data()?;
+        disk.sync_dir(dir)
+    });
+    written.map_err(|error| OpenError::io(&path, error))?;
+    Ok(SegmentList {
+        first: number,
+        last: number,
+        last_bytes: bytes,
+        synced: LogOffset {
+            segment: number,
+            offset: end,
+        },
+    })
 }
 
-fn write_again(active: &Segment, batch: Range<u64>) -> io::Result<()> {
+/// Rewrites and syncs a part of a segment.
+pub(crate) fn write_again(active: &Segment, batch: Range<u64>) -> io::Result<()> {
     let mut bytes = vec![0; (batch.end - batch.start) as usize];
     let filled = active.file.read_at(&mut bytes, batch.start)?;
     active.file.write_at(&bytes[..filled], batch.start)?;
@@ -126,13 +108,11 @@ fn write_again(active: &Segment, batch: Range<u64>) -> io::Result<()> {
 
 /// Removes files that a crash left behind and that the manifest does not list. Returns the files
 /// that can be recycled.
-fn remove_leftovers(
-    disk: &dyn Disk,
-    dir: &Path,
-    identity: &Identity,
+pub(crate) fn remove_leftovers(
+    shared: &Shared,
     manifest: &Manifest,
-    options: &Options,
 ) -> Result<Vec<PathBuf>, OpenError> {
+    let (disk, dir) = (&*shared.disk, &shared.dir);
     let listed = manifest.listed();
     let mut recycled = Vec::new();
     for name in disk.list(dir).map_err(|error| OpenError::io(dir, error))? {
@@ -143,11 +123,11 @@ fn remove_leftovers(
             continue;
         }
         if let Some(number) = number.filter(|number| *number > listed.last) {
-            check_unlisted(disk, &path, number, identity.directory_id, manifest.path())?;
+            check_unlisted(disk, &path, number, shared.directory_id, manifest.path())?;
         }
         if name.ends_with(".recycled") && recycled.len() < 2 {
             let length = disk.open(&path).and_then(|file| file.length());
-            if length.map_err(failed)? == options.segment_bytes() {
+            if length.map_err(failed)? == shared.options.segment_bytes() {
                 recycled.push(path);
                 continue;
             }

@@ -1,42 +1,61 @@
-//! The identity file, which records the replica and the cluster that own a data directory.
+//! The identity file, which has the directory's format version and id. Its replica id and cluster
+//! id are a copy of those in the log's newest batch, for use when the log is corrupt or not read.
 //!
 //! It is written before the other files of a new directory, and marked as complete after them.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use littleraft_core::{Codec, Identity};
+use littleraft_core::Identity;
+use minicbor::{Decode, Encode};
 
 use crate::FORMAT_VERSION;
 use crate::disk::Disk;
 use crate::error::{Corruption, OpenError};
+use crate::record::{InvalidRecord, Record};
 use crate::segment::segment_number;
-use crate::small_file::{SmallFile, encode_small_file};
 
-const NAME: &str = "identity";
-const MAGIC: &[u8; 8] = b"LRIDENT\n";
 const BYTES_MAX: usize = 1 << 10;
 
-/// Reads the recorded identity, and whether the directory's creation was completed. Returns `None`
-/// if the directory has neither an identity nor a log.
-pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<(Identity, bool)>, OpenError> {
-    let path = dir.join(NAME);
-    let wrong_magic = "invalid magic number for an identity file";
-    let Some(file) = SmallFile::read(disk, &path, MAGIC, BYTES_MAX, wrong_magic)? else {
-        if has_log(disk, dir)? {
-            let what = "the file is missing, but a log exists";
-            return Err(Corruption::new(&path, 0, what).into());
+#[derive(Encode, Decode)]
+struct IdentityFile {
+    #[n(0)]
+    identity: Identity,
+    /// Whether the directory's other files have been created.
+    #[n(1)]
+    is_complete: bool,
+}
+
+impl Record for IdentityFile {
+    const KIND: &[u8; 8] = b"LRIDENT\n";
+}
+
+pub(crate) fn path(dir: &Path) -> PathBuf {
+    dir.join("identity")
+}
+
+/// Reads the identity. Returns `None` if the directory is new, or if its creation was interrupted.
+pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
+    let path = path(dir);
+    let bytes = match disk.read_file(&path, BYTES_MAX) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(OpenError::io(&path, error));
         }
-        return Ok(None);
+        Err(_) if has_log(disk, dir)? => {
+            return Err(Corruption::new(path, 0, "the file is missing, but a log exists").into());
+        }
+        Err(_) => return Ok(None),
     };
-    // Format version 0 never existed, so a version of 0 means that the file was overwritten with
-    // zeros.
-    if file.version != FORMAT_VERSION && file.version != 0 {
-        return Err(other_format(&path, file.version));
-    }
-    match Codec::from_bytes(file.content(&path)?) {
-        Ok(identity) => Ok(Some(identity)),
-        Err(error) => Err(Corruption::new(&path, 0, error.to_string()).into()),
+    match IdentityFile::from_record(&bytes) {
+        Ok(file) => Ok(file.is_complete.then_some(file.identity)),
+        // Version 0 never existed, so it means that the file was overwritten with zeros.
+        Err(InvalidRecord::Version(found @ 1..)) => Err(OpenError::FormatMismatch {
+            path,
+            found,
+            known: FORMAT_VERSION,
+        }),
+        Err(error) => Err(Corruption::new(path, 0, error.to_string()).into()),
     }
 }
 
@@ -49,31 +68,20 @@ fn has_log(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
     }
 }
 
-pub(crate) fn other_format(path: &Path, found: u32) -> OpenError {
-    OpenError::FormatMismatch {
-        path: path.to_path_buf(),
-        found,
-        known: FORMAT_VERSION,
-    }
-}
-
-/// Durably replaces the directory's identity.
-pub(crate) fn store(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Result<(), OpenError> {
-    write(disk, dir, identity, true)
+/// Durably replaces the file.
+pub(crate) fn store(disk: &dyn Disk, dir: &Path, identity: &Identity) -> io::Result<()> {
+    write(disk, dir, *identity, true)
 }
 
 /// Records that the directory is being created, which starts over after a crash.
-pub(crate) fn begin(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Result<(), OpenError> {
-    write(disk, dir, identity, false)
+pub(crate) fn begin(disk: &dyn Disk, dir: &Path, identity: &Identity) -> io::Result<()> {
+    write(disk, dir, *identity, false)
 }
 
-fn write(
-    disk: &dyn Disk,
-    dir: &Path,
-    identity: &Identity,
-    is_complete: bool,
-) -> Result<(), OpenError> {
-    let bytes = encode_small_file(MAGIC, &(*identity, is_complete).to_bytes());
-    disk.replace_file(&dir.join(NAME), &bytes)
-        .map_err(|error| OpenError::io(&dir.join(NAME), error))
+fn write(disk: &dyn Disk, dir: &Path, identity: Identity, is_complete: bool) -> io::Result<()> {
+    let file = IdentityFile {
+        identity,
+        is_complete,
+    };
+    disk.replace_file(&path(dir), &file.to_record())
 }

@@ -9,15 +9,14 @@
 //!
 //! # Source layout
 //!
-//! `FORMAT.md` describes the files and their invariants. Start with `wal.rs`, which opens the log
-//! and appends to it.
+//! `FORMAT.md` describes the files and their invariants. Start with `wal.rs`, which appends to the
+//! log, and `open.rs`, which opens it.
 //!
-//! - `segment.rs` and `body.rs` define the encoding.
+//! - `record.rs`, `segment.rs` and `body.rs` define the encoding.
 //! - `log_state.rs` holds the in-memory state of the log.
 //! - `crash_recovery.rs` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
-//! - `snapshot.rs` stores snapshots, independently of the log.
-//! - `open.rs` and `recovery_plan.rs` implement quorum-loss recovery.
+//! - `snapshot/` stores snapshots, independently of the log.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 //! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
@@ -36,9 +35,8 @@ mod open;
 mod platform;
 mod reader;
 mod real_disk;
-mod recovery_plan;
+mod record;
 mod segment;
-mod small_file;
 mod snapshot;
 mod suffix;
 mod wal;
@@ -52,11 +50,11 @@ pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use maintenance::Maintainer;
-pub use open::{OfflineWal, Rewrite};
+pub use open::{OfflineWal, RecoveredLog};
 pub use reader::Reader;
 pub use real_disk::RealDisk;
 pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
-pub use wal::{Appended, Options, RecoveredLog, Wal};
+pub use wal::{Appended, Options, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
-pub(crate) const FORMAT_VERSION: u32 = 9;
+pub(crate) const FORMAT_VERSION: u32 = 10;

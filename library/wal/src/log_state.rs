@@ -1,9 +1,10 @@
-//! The in-memory state of the log, built by applying its records in order. Appends and crash
+//! The in-memory state of the log, built by applying its writes in order. Appends and crash
 //! recovery share this code.
 
 use std::collections::VecDeque;
 
 use littleraft_core::{Entry, EntryKind, HardState, LogId, SnapshotMeta, Write};
+use minicbor::{Decode, Encode};
 
 /// A range of bytes in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,21 +27,33 @@ impl Run {
     pub(crate) fn last(&self) -> u64 {
         self.first + self.count - 1
     }
+
+    /// Converts a location that is relative to a batch's body, given the location of that body.
+    pub(crate) fn locate(&mut self, segment: u64, body: u64) {
+        self.span.segment = segment;
+        self.span.offset += body;
+    }
 }
 
-/// The in-memory state of the log.
+/// The in-memory state of the log. Each segment opens with its numbered fields.
 ///
 /// Invariants: `terms` holds the first position of each term; its indices are increasing, greater
 /// than the base and at most `last`. `runs` are consecutive, end at `last`, and extend back at
 /// least to the base.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct LogState {
+    #[n(0)]
     pub(crate) hard_state: HardState,
+    #[n(1)]
     pub(crate) base: SnapshotMeta,
+    #[n(2)]
     pub(crate) terms: Vec<LogId>,
+    #[n(3)]
     pub(crate) last: u64,
     /// The membership entries after the base.
+    #[cbor(skip)]
     pub(crate) memberships: Vec<Entry>,
+    #[cbor(skip)]
     pub(crate) runs: VecDeque<Run>,
 }
 
@@ -84,7 +97,7 @@ impl LogState {
     }
 
     /// Returns whether these entries are consecutive and follow the log without a gap.
-    pub(crate) fn can_append(&self, entries: &[Entry]) -> bool {
+    fn can_append(&self, entries: &[Entry]) -> bool {
         let Some(first) = entries.first().map(|entry| entry.position.index) else {
             return true;
         };
@@ -96,13 +109,13 @@ impl LogState {
                 .all(|entry| expected.next() == Some(entry.position.index))
     }
 
-    /// Returns whether [`LogState::can_append`] will hold once `base` is set.
-    pub(crate) fn can_append_after(&self, base: Option<&SnapshotMeta>, entries: &[Entry]) -> bool {
+    /// Returns whether the write's entries follow the log, once the write's base is set.
+    pub(crate) fn can_apply(&self, write: &Write) -> bool {
         let mut draft = self.draft();
-        if let Some(base) = base {
+        if let Some(base) = &write.base {
             draft.set_base(base);
         }
-        draft.can_append(entries)
+        draft.can_append(&write.entries)
     }
 
     /// Returns a copy of the state without entry locations, for validating writes.
@@ -118,18 +131,12 @@ impl LogState {
     }
 
     /// Applies a write whose entries are stored in `runs`.
-    pub(crate) fn apply(
-        &mut self,
-        hard_state: HardState,
-        base: Option<&SnapshotMeta>,
-        entries: &[Entry],
-        runs: &[Run],
-    ) {
-        self.hard_state = hard_state;
-        if let Some(base) = base {
+    pub(crate) fn apply(&mut self, write: &Write, runs: &[Run]) {
+        self.hard_state = write.hard_state;
+        if let Some(base) = &write.base {
             self.set_base(base);
         }
-        self.append(entries, runs);
+        self.append(&write.entries, runs);
     }
 
     /// Appends consecutive entries, replacing any existing entries at or after the index of the

@@ -6,50 +6,73 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use minicbor::{Decode, Encode};
 
-use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Corruption, OpenError};
-use crate::identity::other_format;
+use crate::record::Record;
 
 const NAME: &str = "manifest";
-const MAGIC: &[u8; 8] = b"LRMANIF\n";
 const SLOT_BYTES: usize = 4096;
-const USED_BYTES: usize = 72;
 /// The limit for generation and segment numbers. No real log reaches it, so a larger number
 /// indicates corruption.
 const PLAUSIBLE_MAX: u64 = 1 << 62;
 
 /// A byte position in the log. Positions are ordered by segment, then by offset.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(crate) struct LogOffset {
+    #[n(0)]
     pub(crate) segment: u64,
+    #[n(1)]
     pub(crate) offset: u64,
 }
 
 /// The data that must exist. Invariant: `first <= last`, and `first`, `last` and `synced` never
 /// decrease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct SegmentList {
     /// The oldest segment.
+    #[n(0)]
     pub(crate) first: u64,
     /// The newest segment. It is the only one that may be preallocated but still unused.
+    #[n(1)]
     pub(crate) last: u64,
     /// The length of the newest segment. It is recorded here because that segment may not have a
     /// header yet.
+    #[n(2)]
     pub(crate) last_bytes: u64,
     /// The end of the log at the last checkpoint. All batches before it were synced.
+    #[n(3)]
     pub(crate) synced: LogOffset,
+}
+
+/// One version of the manifest.
+#[derive(Encode, Decode)]
+struct Slot {
+    #[n(0)]
+    directory_id: u64,
+    /// The number of changes so far. A change is written into slot `generation % 2`.
+    #[n(1)]
+    generation: u64,
+    #[n(2)]
+    listed: SegmentList,
+}
+
+impl Record for Slot {
+    const KIND: &[u8; 8] = b"LRMANIF\n";
+}
+
+impl Slot {
+    fn is_plausible(&self) -> bool {
+        let SegmentList { first, last, .. } = self.listed;
+        first <= last && self.generation.max(last) < PLAUSIBLE_MAX
+    }
 }
 
 pub(crate) struct Manifest {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    directory_id: u64,
-    /// The number of changes so far. A change is written into slot `generation % 2`.
-    generation: u64,
-    listed: SegmentList,
+    slot: Slot,
 }
 
 impl Manifest {
@@ -58,18 +81,16 @@ impl Manifest {
         dir: &Path,
         directory_id: u64,
         listed: SegmentList,
-    ) -> io::Result<Self> {
-        let mut bytes = vec![0; 2 * SLOT_BYTES];
-        bytes[..USED_BYTES].copy_from_slice(&slot(directory_id, 0, listed));
-        disk.replace_file(&dir.join(NAME), &bytes)?;
-        let path = dir.join(NAME);
-        Ok(Self {
-            file: disk.open(&path)?,
-            path,
+    ) -> Result<(), OpenError> {
+        let slot = Slot {
             directory_id,
             generation: 0,
             listed,
-        })
+        };
+        let (path, mut bytes) = (dir.join(NAME), slot.to_record());
+        bytes.resize(2 * SLOT_BYTES, 0);
+        disk.replace_file(&path, &bytes)
+            .map_err(|error| OpenError::io(&path, error))
     }
 
     /// Loads the newest valid slot. The other slot may hold a torn update, which is safe to ignore
@@ -82,19 +103,12 @@ impl Manifest {
             }
             other => other.map_err(|error| OpenError::io(&path, error))?,
         };
-        let mut newest: Option<(u64, SegmentList)> = None;
-        for begin in [0, SLOT_BYTES] {
-            let Some(bytes) = bytes.get(begin..begin + USED_BYTES) else {
-                continue;
-            };
-            let found =
-                parse(bytes, directory_id).map_err(|version| other_format(&path, version))?;
-            newest = [newest, found]
-                .into_iter()
-                .flatten()
-                .max_by_key(|slot| slot.0);
-        }
-        let Some((generation, listed)) = newest else {
+        let newest = bytes
+            .chunks(SLOT_BYTES)
+            .filter_map(|bytes| Slot::from_record(bytes).ok())
+            .filter(|slot| slot.directory_id == directory_id && slot.is_plausible())
+            .max_by_key(|slot| slot.generation);
+        let Some(slot) = newest else {
             return Err(
                 Corruption::new(path, 0, "neither of the manifest's two slots is valid").into(),
             );
@@ -102,17 +116,11 @@ impl Manifest {
         let file = disk
             .open(&path)
             .map_err(|error| OpenError::io(&path, error))?;
-        Ok(Self {
-            file,
-            path,
-            directory_id,
-            generation,
-            listed,
-        })
+        Ok(Self { file, path, slot })
     }
 
     pub(crate) fn listed(&self) -> SegmentList {
-        self.listed
+        self.slot.listed
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -126,75 +134,24 @@ impl Manifest {
     /// Durably updates the manifest. After an error, the log must be closed, because it is unknown
     /// which version is on disk.
     pub(crate) fn change(&mut self, listed: SegmentList) -> io::Result<()> {
+        let former = self.slot.listed;
         assert!(
-            listed.first >= self.listed.first
-                && listed.last >= self.listed.last
-                && listed.synced >= self.listed.synced,
-            "the manifest moved backwards from {:?} to {listed:?}",
-            self.listed
+            listed.first >= former.first
+                && listed.last >= former.last
+                && listed.synced >= former.synced,
+            "the manifest moved backwards from {former:?} to {listed:?}"
         );
-        self.generation += 1;
-        self.listed = listed;
+        self.slot.generation += 1;
+        self.slot.listed = listed;
         self.write()
     }
 
-    /// Rewrites and syncs the loaded manifest, because a killed process may have left the manifest
-    /// in the page cache without syncing it.
-    pub(crate) fn write_again(&self) -> io::Result<()> {
-        self.write()
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let offset = (self.generation % 2) * SLOT_BYTES as u64;
-        let slot = slot(self.directory_id, self.generation, self.listed);
-        self.file.write_at(&slot, offset)?;
+    /// Writes and syncs the current version.
+    pub(crate) fn write(&self) -> io::Result<()> {
+        let offset = (self.slot.generation % 2) * SLOT_BYTES as u64;
+        self.file.write_at(&self.slot.to_record(), offset)?;
         self.file.sync_data()
     }
-}
-
-fn slot(directory_id: u64, generation: u64, listed: SegmentList) -> BytesMut {
-    let mut body = BytesMut::with_capacity(USED_BYTES);
-    body.put_u64_le(directory_id);
-    body.put_u64_le(generation);
-    body.put_u64_le(listed.first);
-    body.put_u64_le(listed.last);
-    body.put_u64_le(listed.last_bytes);
-    body.put_u64_le(listed.synced.segment);
-    body.put_u64_le(listed.synced.offset);
-    let mut bytes = BytesMut::with_capacity(USED_BYTES);
-    bytes.put_slice(MAGIC);
-    bytes.put_u32_le(FORMAT_VERSION);
-    bytes.put_u32_le(crc32c::crc32c(&body));
-    bytes.put_slice(&body);
-    bytes
-}
-
-/// Parses a slot into its generation and contents. Returns `None` if the slot is invalid. If the
-/// slot has a newer format version than this binary supports, returns that version as the error.
-fn parse(bytes: &[u8], directory_id: u64) -> Result<Option<(u64, SegmentList)>, u32> {
-    let mut bytes = Bytes::copy_from_slice(bytes);
-    if &bytes[..8] != MAGIC {
-        return Ok(None);
-    }
-    bytes.advance(8);
-    let (version, checksum) = (bytes.get_u32_le(), bytes.get_u32_le());
-    let valid = crc32c::crc32c(&bytes) == checksum && bytes.get_u64_le() == directory_id;
-    if version > FORMAT_VERSION && valid {
-        return Err(version);
-    }
-    let generation = bytes.get_u64_le();
-    let listed = SegmentList {
-        first: bytes.get_u64_le(),
-        last: bytes.get_u64_le(),
-        last_bytes: bytes.get_u64_le(),
-        synced: LogOffset {
-            segment: bytes.get_u64_le(),
-            offset: bytes.get_u64_le(),
-        },
-    };
-    let is_plausible = listed.first <= listed.last && generation.max(listed.last) < PLAUSIBLE_MAX;
-    let sound = valid && version == FORMAT_VERSION && is_plausible;
-    Ok(sound.then_some((generation, listed)))
 }
 
 #[cfg(test)]
@@ -203,18 +160,18 @@ mod tests {
 
     #[test]
     fn slot_with_implausible_numbers_is_invalid() {
-        let few = SegmentList {
-            first: 1,
-            last: 2,
-            last_bytes: 4096,
-            synced: LogOffset::default(),
+        let slot = |generation, last| Slot {
+            directory_id: 7,
+            generation,
+            listed: SegmentList {
+                first: 1,
+                last,
+                last_bytes: 4096,
+                synced: LogOffset::default(),
+            },
         };
-        let many = SegmentList {
-            last: u64::MAX,
-            ..few
-        };
-        assert_eq!(parse(&slot(7, 3, few), 7), Ok(Some((3, few))));
-        assert_eq!(parse(&slot(7, u64::MAX, few), 7), Ok(None));
-        assert_eq!(parse(&slot(7, 3, many), 7), Ok(None));
+        assert!(slot(3, 2).is_plausible());
+        assert!(!slot(u64::MAX, 2).is_plausible());
+        assert!(!slot(3, u64::MAX).is_plausible());
     }
 }

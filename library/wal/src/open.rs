@@ -1,46 +1,78 @@
-//! Inspection and quorum-loss recovery of a stopped replica's data directory.
+//! Opens a log in two steps: read the directory, then make what was read durable. Tools that only
+//! inspect a stopped replica skip the second step.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft_core::{Identity, Restored, Write};
+use littleraft_core::{Identity, Restored};
 
 use crate::crash_recovery::{Torn, recover};
-use crate::directory::{lock, make_durable};
-use crate::disk::Disk;
+use crate::directory::{create, lock, remove_leftovers, write_again};
+use crate::disk::{Disk, DiskLock, is_full};
 use crate::error::OpenError;
 use crate::identity;
-use crate::maintenance::MaintenanceState;
+use crate::maintenance::Shared;
 use crate::manifest::Manifest;
-use crate::recovery_plan::Plan;
-use crate::segment::Segment;
 use crate::snapshot::SnapshotStore;
-use crate::{Options, Wal};
+use crate::wal::{Options, Wal};
 
-/// The data directory of a stopped replica, which stays locked until this value is dropped. Only
-/// [`rewrite`](Self::rewrite) and [`finish`](Self::finish) modify it.
-pub struct OfflineWal {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
-    options: Options,
-    recorded: Identity,
-    plan: Option<Plan>,
-    newest_batch: Option<(Arc<Segment>, Range<u64>)>,
-    restored: Restored,
-    torn: Option<Torn>,
-    wal: Wal,
+/// The contents of a data directory, as returned by [`Wal::open`].
+#[derive(Debug)]
+pub struct RecoveredLog {
+    /// The replica's identity.
+    pub identity: Identity,
+    /// The stored state.
+    pub restored: Restored,
+    /// The torn write that was truncated, if any. The caller should log it.
+    pub torn: Option<Torn>,
 }
 
-/// The changes that a recovery makes to a replica's directory.
-#[derive(Clone, Debug)]
-pub struct Rewrite {
-    /// The new cluster id. It must never have been used, so that replicas of the old cluster are
-    /// rejected.
-    pub cluster: u64,
-    /// The write to append. Its last entry must not be in the log yet.
-    pub write: Write,
+impl Wal {
+    /// Opens or creates the log in `dir`. Only one process can have it open at a time.
+    ///
+    /// A new directory gets the identity `new`, and an existing one keeps its own. This runs crash
+    /// recovery, and syncs the recovered state again.
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        new: &Identity,
+    ) -> Result<(Self, RecoveredLog), OpenError> {
+        disk.create_dir(dir)
+            .map_err(|error| OpenError::io(dir, error))?;
+        let lock = lock(&*disk, dir)?;
+        let existing = identity::load(&*disk, dir)?;
+        if existing.is_none() {
+            create(&*disk, dir, &options, new)?;
+        }
+        let directory_id = existing.unwrap_or(*new).directory_id;
+        OfflineWal::scan(disk, dir, options, directory_id, lock)?.make_durable()
+    }
+
+    /// Returns the identity in `dir` without reading or locking the log, or `None` if there is no
+    /// log. After a crash in [`Wal::set_identity`], it may be outdated until the log is opened.
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
+        identity::load(disk, dir)
+    }
+}
+
+/// The data directory of a stopped replica, which stays locked and unchanged until this value is
+/// dropped or [opened](Self::open).
+pub struct OfflineWal {
+    wal: Wal,
+    found: RecoveredLog,
+    /// The location of the newest batch in the active segment.
+    newest_batch: Range<u64>,
 }
 
 impl OfflineWal {
@@ -55,145 +87,105 @@ impl OfflineWal {
         options: Options,
     ) -> Result<Option<Self>, OpenError> {
         // Check before taking the lock, which would create a file.
-        if Wal::identity(&*disk, dir)?.is_none() {
+        let Some(identity) = identity::load(&*disk, dir)? else {
             return Ok(None);
-        }
+        };
         let lock = lock(&*disk, dir)?;
-        let Some((recorded, true)) = identity::load(&*disk, dir)? else {
-            return Ok(None);
-        };
-        let plan = Plan::load(&*disk, dir, &recorded)?;
-        let manifest = Manifest::load(&*disk, dir, recorded.directory_id)?;
-        let found = recover(&*disk, dir, recorded.directory_id, manifest.listed())?;
-        let (newest_batch, torn) = (found.newest_batch.clone(), found.torn.clone());
-        let newest_batch = newest_batch.map(|range| (found.active.clone(), range));
-        let maintenance = MaintenanceState {
-            manifest,
-            spare: found.spare.clone(),
-            recycled: Vec::new(),
-            lock: Some(lock),
-        };
-        let directory_id = recorded.directory_id;
-        let wal = Wal::assemble(disk.clone(), dir, options, directory_id, maintenance, found);
-        Ok(Some(Self {
-            disk,
-            dir: dir.to_path_buf(),
-            options,
-            recorded,
-            plan,
-            newest_batch,
-            restored: wal.restored()?,
-            torn,
-            wal,
-        }))
+        Self::scan(disk, dir, options, identity.directory_id, lock).map(Some)
     }
 
-    /// Returns the replica's identity. If a recovery was interrupted, returns the identity that the
-    /// replica will have once the recovery completes.
+    fn scan(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        directory_id: u64,
+        lock: Box<dyn DiskLock>,
+    ) -> Result<Self, OpenError> {
+        let manifest = Manifest::load(&*disk, dir, directory_id)?;
+        let found = recover(&*disk, dir, directory_id, manifest.listed())?;
+        let (identity, torn) = (found.identity, found.torn.clone());
+        let newest_batch = found.newest_batch.clone();
+        let wal = Wal::new(disk, dir, options, manifest, lock, found);
+        Ok(Self {
+            found: RecoveredLog {
+                identity,
+                restored: wal.restored()?,
+                torn,
+            },
+            wal,
+            newest_batch,
+        })
+    }
+
+    /// Returns the replica's identity.
     pub fn identity(&self) -> Identity {
-        let recorded = self.recorded;
-        match &self.plan {
-            Some(plan) => plan.new_identity(recorded),
-            None => recorded,
-        }
+        self.found.identity
     }
 
     /// Returns the stored state.
     pub fn restored(&self) -> &Restored {
-        &self.restored
+        &self.found.restored
     }
 
     /// Returns the torn write at the end of the log, if any. The next startup truncates it.
     pub fn torn(&self) -> Option<&Torn> {
-        self.torn.as_ref()
+        self.found.torn.as_ref()
     }
 
     /// Returns the snapshots, for reading.
     pub fn snapshots(&self) -> SnapshotStore {
-        let dir = self.wal.snapshots_dir();
-        SnapshotStore::existing(self.disk.clone(), &dir, self.recorded.directory_id)
+        let (disk, dir) = (self.wal.shared.disk.clone(), self.wal.snapshots_dir());
+        SnapshotStore::existing(disk, &dir, self.identity().directory_id)
     }
 
-    /// Returns whether a recovery was ever started on this directory.
-    pub fn is_recovered(&self) -> bool {
-        self.plan.is_some()
-    }
-
-    /// Returns whether a crash interrupted a recovery. Such a recovery is completed either by
-    /// [`finish`](Self::finish) or by the next startup.
-    pub fn is_unfinished(&self) -> bool {
-        let plan = self.plan.as_ref();
-        plan.is_some_and(|plan| plan.cluster != self.recorded.cluster || plan.is_pending(&self.wal))
-    }
-
-    /// Completes a recovery that a crash interrupted.
-    ///
-    /// # Errors
-    ///
-    /// See [`OpenError`]. The operation can be retried after an error.
-    pub fn finish(mut self) -> Result<(), OpenError> {
-        self.make_durable()?;
-        match self.plan.take() {
-            Some(plan) => self.finish_plan(&plan),
-            None => Ok(()),
-        }
-    }
-
-    /// Moves the directory to a new cluster, keeping its log. The operation is atomic: after a
-    /// crash, either the directory is unchanged or the next startup completes the remaining steps.
+    /// Opens the log for writing. The log and the snapshots that were read are durable afterwards.
     ///
     /// # Errors
     ///
     /// See [`OpenError`].
-    ///
-    /// # Panics
-    ///
-    /// Panics without changing anything if the write has no entries, or if its entries are not
-    /// contiguous with the log.
-    pub fn rewrite(mut self, rewrite: Rewrite) -> Result<(), OpenError> {
-        let has_entries = !rewrite.write.entries.is_empty();
-        assert!(has_entries, "a recovery must write at least one entry");
-        self.make_durable()?;
-        let plan = Plan {
-            cluster: rewrite.cluster,
-            write: rewrite.write,
-        };
-        // Check before storing the plan, because an invalid plan would make every startup fail.
-        plan.check(&self.wal)?;
-        plan.store(&*self.disk, &self.dir, &self.recorded)?;
-        self.finish_plan(&plan)
-    }
-
-    fn finish_plan(&mut self, plan: &Plan) -> Result<(), OpenError> {
-        let recorded = self.recorded;
-        plan.finish(&*self.disk, &self.dir, recorded, &mut self.wal)
-    }
-
-    /// Syncs the state that was read from the directory, as is done at startup, so that later steps
-    /// can rely on it.
-    fn make_durable(&mut self) -> Result<(), OpenError> {
-        let newest_batch = self.newest_batch.take();
-        let newest_batch = newest_batch.as_ref();
-        let newest_batch = newest_batch.map(|(segment, range)| (&**segment, range.clone()));
-        let snapshots = self.wal.snapshots_dir();
-        match self.disk.sync_dir(&snapshots) {
+    pub fn open(self) -> Result<Wal, OpenError> {
+        let dir = self.wal.snapshots_dir();
+        match self.wal.shared.disk.sync_dir(&dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(OpenError::io(&snapshots, error));
+                Err(OpenError::io(&dir, error))
             }
-            _ => {}
+            _ => Ok(self.make_durable()?.0),
         }
-        // The recycled files stay in the directory.
-        let (disk, identity) = (&*self.disk, &self.recorded);
-        self.wal.with_manifest(|manifest| {
-            make_durable(
-                disk,
-                &self.dir,
-                identity,
-                manifest,
-                newest_batch,
-                &self.options,
-            )
-            .map(drop)
-        })
     }
+
+    /// Rewrites and syncs the manifest, the newest batch and the identity file.
+    ///
+    /// A killed process can leave its last write in the page cache, where the data is readable but
+    /// not durable. After a failed fsync, the kernel may never write that data to disk.
+    fn make_durable(self) -> Result<(Wal, RecoveredLog), OpenError> {
+        let (shared, active) = (&*self.wal.shared, &self.wal.active);
+        let mut state = shared.maintenance();
+        // Sync the manifest first, because its on-disk version may still list the leftover files.
+        let written = state.manifest.write();
+        written.map_err(|error| OpenError::io(state.manifest.path(), error))?;
+        state.recycled = remove_leftovers(shared, &state.manifest)?;
+        write_again(active, self.newest_batch)
+            .map_err(|error| OpenError::io(&active.path, error))?;
+        store_identity(shared, &self.found.identity, &mut state.recycled)?;
+        drop(state);
+        Ok((self.wal, self.found))
+    }
+}
+
+/// Stores the identity file. If the disk is full, it deletes the recycled files and retries.
+fn store_identity(
+    Shared { disk, dir, .. }: &Shared,
+    identity: &Identity,
+    recycled: &mut Vec<PathBuf>,
+) -> Result<(), OpenError> {
+    let store = || identity::store(&**disk, dir, identity);
+    let mut stored = store();
+    if !recycled.is_empty() && stored.as_ref().is_err_and(is_full) {
+        for path in recycled.drain(..) {
+            let removed = disk.remove(&path);
+            removed.map_err(|error| OpenError::io(&path, error))?;
+        }
+        stored = store();
+    }
+    stored.map_err(|error| OpenError::io(&identity::path(dir), error))
 }

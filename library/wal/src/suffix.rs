@@ -1,12 +1,10 @@
-//! The end of a log whose earlier records are corrupt.
+//! The end of a log whose earlier batches are corrupt.
 //!
-//! Each record has the complete hard state, and a write replaces all entries from its first index.
-//! The records from a write of one entry onward therefore determine the vote and all later entries,
-//! whatever the earlier records contained.
+//! Each write has the complete hard state, and a write replaces all entries from its first index.
+//! The writes from that of one entry onward therefore determine the vote and all later entries,
+//! whatever the earlier batches contained.
 
-use littleraft_core::{Entry, HardState};
-
-use crate::body::Record;
+use littleraft_core::{Entry, HardState, Write};
 
 #[derive(Clone, Default)]
 pub(crate) struct Suffix {
@@ -18,27 +16,18 @@ pub(crate) struct Suffix {
 }
 
 impl Suffix {
-    pub(crate) fn apply(&mut self, record: Record) {
-        // An opening record only repeats the effect of earlier writes.
-        let Record::Write {
-            hard_state,
-            base,
-            entries,
-            ..
-        } = record
-        else {
-            return;
-        };
-        self.hard_state = hard_state;
+    pub(crate) fn apply(&mut self, write: &Write) {
+        self.hard_state = write.hard_state;
+        let base = write.base.as_ref();
         if base.is_some_and(|base| base.position.index > self.first) {
             self.entries.clear();
         }
-        for entry in entries {
+        for entry in write.entries.iter() {
             let index = entry.position.index;
             self.entries
                 .truncate(index.saturating_sub(self.first) as usize);
             if index == self.first + self.entries.len() as u64 {
-                self.entries.push(entry);
+                self.entries.push(entry.clone());
             }
         }
     }

@@ -1,28 +1,23 @@
-//! Opens the log and appends to it. Each append takes one write and one fsync, regardless of its
-//! content.
+//! Appends to the log. Each append takes one write and one fsync, regardless of its content.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 use littleraft_core::{Identity, Restored, Write};
 
-use crate::body::{encode_opening, encode_write, entry_is_sound};
-use crate::crash_recovery::{ScanResult, Torn, check_length, recover};
-use crate::directory::{create, lock, make_durable};
-use crate::disk::{Disk, DiskFile};
+use crate::body::{encode_batch, entry_is_sound};
+use crate::crash_recovery::{ScanResult, check_length};
+use crate::disk::{Disk, DiskFile, DiskLock};
 use crate::error::{AppendError, Corruption, OpenError, ReadError};
 use crate::identity;
 use crate::log_state::{LogState, Run};
 use crate::maintenance::{Index, Maintainer, MaintenanceState, Shared};
 use crate::manifest::{LogOffset, Manifest};
 use crate::reader::Reader;
-use crate::recovery_plan::Plan;
-use crate::segment::{
-    ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Chain, SEGMENT_HEADER_BYTES, Segment,
-    SegmentHeader, segment_identity,
-};
+use crate::record::Record;
+use crate::segment::{ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader};
 
 /// The size limit of one append, in bytes.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 30;
@@ -35,7 +30,7 @@ pub struct Options {
     /// The full size of a segment, at least 1 KiB. The first segment is 1 MiB, and sizes double
     /// until they reach this value.
     pub segment_bytes: u64,
-    /// The size limit for the newest entries that are returned in [`RecoveredLog`], measured by
+    /// The size limit for the newest entries that [`Wal::open`] returns, measured by
     /// [`Entry::bytes`]. The last entry is always included.
     ///
     /// [`Entry::bytes`]: littleraft_core::Entry::bytes
@@ -67,17 +62,6 @@ impl Options {
     }
 }
 
-/// The contents of a data directory, as returned by [`Wal::open`].
-#[derive(Debug)]
-pub struct RecoveredLog {
-    /// The replica's identity.
-    pub identity: Identity,
-    /// The stored state.
-    pub restored: Restored,
-    /// The torn write that was truncated, if any. The caller should log it.
-    pub torn: Option<Torn>,
-}
-
 /// The result of a successful, durable append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
@@ -94,8 +78,10 @@ pub struct Appended {
 /// Any error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and
 /// [`AppendError::BadEntry`] closes the log permanently.
 pub struct Wal {
-    shared: Arc<Shared>,
-    active: Arc<Segment>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) active: Arc<Segment>,
+    /// The identity that each batch records.
+    identity: Identity,
     /// The offset of the next batch. All batches before it are synced.
     end: u64,
     chain: Chain,
@@ -109,114 +95,12 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens or creates the log in `dir`. Only one process can have it open at a time.
-    ///
-    /// A new directory gets the identity `new`, and an existing one keeps its own. This runs crash
-    /// recovery, and syncs the recovered state again.
-    ///
-    /// # Errors
-    ///
-    /// See [`OpenError`].
-    pub fn open(
+    pub(crate) fn new(
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
-        new: &Identity,
-    ) -> Result<(Self, RecoveredLog), OpenError> {
-        disk.create_dir(dir)
-            .map_err(|error| OpenError::io(dir, error))?;
-        let lock = lock(&*disk, dir)?;
-        let (identity, plan) = match identity::load(&*disk, dir)? {
-            Some((recorded, true)) => {
-                let plan = Plan::load(&*disk, dir, &recorded)?;
-                (
-                    plan.as_ref()
-                        .map_or(recorded, |plan| plan.new_identity(recorded)),
-                    plan,
-                )
-            }
-            unfinished => {
-                if let Some((recorded, _)) = &unfinished {
-                    Plan::check_absent(&*disk, dir, recorded)?;
-                }
-                create(&*disk, dir, &options, new)?;
-                (*new, None)
-            }
-        };
-        let manifest = Manifest::load(&*disk, dir, identity.directory_id)?;
-        let found = recover(&*disk, dir, identity.directory_id, manifest.listed())?;
-        let newest_batch = found
-            .newest_batch
-            .clone()
-            .map(|range| (&*found.active, range));
-        let mut recycled = make_durable(&*disk, dir, &identity, &manifest, newest_batch, &options)?;
-        // A killed process may have left an existing identity in the page cache only.
-        store_identity(&*disk, dir, &identity, &mut recycled)?;
-        let maintenance = MaintenanceState {
-            manifest,
-            spare: found.spare.clone(),
-            recycled,
-            lock: Some(lock),
-        };
-        let torn = found.torn.clone();
-        let mut wal = Self::assemble(
-            disk,
-            dir,
-            options,
-            identity.directory_id,
-            maintenance,
-            found,
-        );
-        if let Some(plan) = &plan {
-            plan.append_missing(&mut wal)?;
-        }
-        let restored = wal.restored()?;
-        Ok((
-            wal,
-            RecoveredLog {
-                identity,
-                restored,
-                torn,
-            },
-        ))
-    }
-
-    /// Returns the identity stored in `dir`, or `None` if the directory was never opened. It
-    /// neither locks nor modifies the directory.
-    ///
-    /// # Errors
-    ///
-    /// See [`OpenError`].
-    pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
-        let Some((recorded, true)) = identity::load(disk, dir)? else {
-            return Ok(None);
-        };
-        Ok(Some(match Plan::load(disk, dir, &recorded)? {
-            Some(plan) => plan.new_identity(recorded),
-            None => recorded,
-        }))
-    }
-
-    /// Durably replaces the stored identity.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file cannot be written.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the directory id differs, because all files of the log depend on it.
-    pub fn set_identity(&mut self, identity: &Identity) -> Result<(), OpenError> {
-        assert_eq!(identity.directory_id, self.shared.directory_id);
-        identity::store(&*self.shared.disk, &self.shared.dir, identity)
-    }
-
-    pub(crate) fn assemble(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        options: Options,
-        directory_id: u64,
-        maintenance: MaintenanceState,
+        manifest: Manifest,
+        lock: Box<dyn DiskLock>,
         found: ScanResult,
     ) -> Self {
         let index = Index {
@@ -229,13 +113,18 @@ impl Wal {
                 offset: found.end,
             },
         };
-        let manifest = &maintenance.manifest;
-        let manifest = (manifest.file().clone(), manifest.path().to_path_buf());
+        let manifest_file = (manifest.file().clone(), manifest.path().to_path_buf());
+        let maintenance = MaintenanceState {
+            manifest,
+            spare: found.spare,
+            recycled: Vec::new(),
+            lock: Some(lock),
+        };
         let shared = Shared {
             disk,
             dir: dir.to_path_buf(),
             options,
-            directory_id,
+            directory_id: found.identity.directory_id,
             index: RwLock::new(index),
             maintenance: Mutex::new(maintenance),
             low_space: AtomicBool::new(false),
@@ -244,21 +133,18 @@ impl Wal {
         Self {
             shared: Arc::new(shared),
             active: found.active,
+            identity: found.identity,
             end: found.end,
             chain: found.chain,
             must_roll: found.must_roll,
-            manifest,
+            manifest: manifest_file,
             buffer: BytesMut::new(),
         }
     }
 
-    pub(crate) fn with_log<T>(&self, look: impl FnOnce(&LogState) -> T) -> T {
+    fn with_log<T>(&self, look: impl FnOnce(&LogState) -> T) -> T {
         let index = self.shared.index.read();
         look(&index.unwrap_or_else(PoisonError::into_inner).log)
-    }
-
-    pub(crate) fn with_manifest<T>(&self, look: impl FnOnce(&Manifest) -> T) -> T {
-        look(&self.shared.maintenance().manifest)
     }
 
     pub(crate) fn restored(&self) -> Result<Restored, OpenError> {
@@ -296,14 +182,37 @@ impl Wal {
         }
         self.check(writes)?;
         let kept = self.shared.options.kept_bytes();
-        let runs = match self.write_batch(writes, kept) {
+        match self.write_batch(writes, kept) {
             Err(AppendError::NoSpace { .. }) if self.make_room(writes)? => {
-                self.write_batch(writes, kept)?
+                self.write_batch(writes, kept)?;
             }
             written => written?,
-        };
-        self.commit(writes, runs);
+        }
         Ok(self.shared.appended())
+    }
+
+    /// Replaces the identity and appends `writes`, atomically and durably. A replica calls this
+    /// when it joins a cluster, and quorum-loss recovery calls it with the new membership.
+    ///
+    /// # Errors
+    ///
+    /// See [`Wal::append`].
+    ///
+    /// # Panics
+    ///
+    /// Panics like [`Wal::append`], and if the directory id differs, because all files record it.
+    pub fn set_identity(&mut self, new: &Identity, writes: &[&Write]) -> Result<(), AppendError> {
+        assert_eq!(new.directory_id, self.shared.directory_id);
+        self.shared.check_open()?;
+        self.check(writes)?;
+        let former = std::mem::replace(&mut self.identity, *new);
+        self.write_batch(writes, self.shared.options.kept_bytes())
+            .inspect_err(|_| self.identity = former)?;
+        // Without a checkpoint, corruption of this batch could restore the former identity.
+        self.checkpoint()?;
+        let Shared { disk, dir, .. } = &*self.shared;
+        identity::store(&**disk, dir, new)
+            .map_err(|error| self.shared.fail(identity::path(dir), error))
     }
 
     /// Stores the snapshot metadata from `writes` ahead of the writes themselves, and drops the
@@ -317,8 +226,7 @@ impl Wal {
         else {
             return Ok(false);
         };
-        let runs = self.write_batch(&[&write], 0)?;
-        self.commit(&[&write], runs);
+        self.write_batch(&[&write], 0)?;
         self.shared.maintain()?;
         Ok(true)
     }
@@ -378,10 +286,6 @@ impl Wal {
         }
     }
 
-    pub(crate) fn dir(&self) -> &Path {
-        &self.shared.dir
-    }
-
     /// Returns the directory for the snapshots, to be opened as a
     /// [`SnapshotStore`](crate::SnapshotStore).
     pub fn snapshots_dir(&self) -> PathBuf {
@@ -389,7 +293,7 @@ impl Wal {
     }
 
     /// Validates writes before they are stored, so that crash recovery never has to reject them.
-    pub(crate) fn check(&self, writes: &[&Write]) -> Result<(), AppendError> {
+    fn check(&self, writes: &[&Write]) -> Result<(), AppendError> {
         let mut draft = self.with_log(LogState::draft);
         let mut bytes = 0;
         for write in writes {
@@ -399,7 +303,7 @@ impl Wal {
                     index: entry.position.index,
                 });
             }
-            draft.apply(write.hard_state, write.base.as_deref(), &write.entries, &[]);
+            draft.apply(write, &[]);
             bytes += write
                 .entries
                 .iter()
@@ -415,70 +319,61 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes and syncs one batch, and returns the locations of each write's entries. If the active
-    /// segment is full, the batch is written to the next segment. The batch is rejected if it would
-    /// leave fewer than `kept` bytes free and no next segment is available.
-    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<Vec<Vec<Run>>, AppendError> {
+    /// Writes and syncs one batch, and makes its entries readable. If the active segment is full,
+    /// the batch is written to the next segment. The batch is rejected if it would leave fewer than
+    /// `kept` bytes free and no next segment is available.
+    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<(), AppendError> {
         let mut buffer = std::mem::take(&mut self.buffer);
-        let written = self.write_batch_from(&mut buffer, writes, kept);
-        if buffer.capacity() <= BUFFER_BYTES_KEPT {
-            self.buffer = buffer;
-        }
-        written
-    }
-
-    fn write_batch_from(
-        &mut self,
-        buffer: &mut BytesMut,
-        writes: &[&Write],
-        kept: u64,
-    ) -> Result<Vec<Vec<Run>>, AppendError> {
-        let mut runs = encode_batch(buffer, 0, None, writes);
+        let mut runs = encode_batch(&mut buffer, None, writes);
         let needed = self.end + buffer.len().next_multiple_of(ALIGNMENT) as u64;
-        let body = if self.must_roll || needed > self.active.bytes {
-            runs =
-                self.with_log(|log| encode_batch(buffer, SEGMENT_HEADER_BYTES, Some(log), writes));
-            self.write_next_segment(buffer, kept)?
+        let batch = if self.must_roll || needed > self.active.bytes {
+            runs = encode_batch(&mut buffer, Some(self.with_log(LogState::draft)), writes);
+            self.write_next_segment(&mut buffer, kept)?
         } else {
             if needed + kept > self.active.bytes {
                 self.next_segment(0)?;
             }
-            self.write_to_active_segment(buffer)?
+            self.write_to_active_segment(&mut buffer)?
         };
         for run in runs.iter_mut().flatten() {
-            run.span.segment = self.active.number;
-            run.span.offset += body;
+            run.locate(self.active.number, batch + HEADER_BYTES as u64);
         }
-        Ok(runs)
+        self.commit(writes, runs);
+        if buffer.capacity() <= BUFFER_BYTES_KEPT {
+            self.buffer = buffer;
+        }
+        Ok(())
     }
 
-    /// Writes the batch at the end of the active segment. Returns the offset of its body.
-    fn write_to_active_segment(&mut self, buffer: &mut BytesMut) -> Result<u64, AppendError> {
-        let identity = segment_identity(self.shared.directory_id, self.active.number);
-        let checksum = BatchHeader::write(buffer, identity, self.chain, false);
+    /// Writes the batch at the end of the active segment, and returns its offset.
+    fn write_to_active_segment(&mut self, buffer: &mut [u8]) -> Result<u64, AppendError> {
+        let chain = BatchHeader::write(buffer, self.identity, self.active.number, self.chain);
         self.write_synced(&self.active, buffer, self.end)?;
-        Ok(self.advance(self.end, buffer.len(), checksum))
+        let offset = self.end;
+        self.end += buffer.len().next_multiple_of(ALIGNMENT) as u64;
+        self.chain = chain;
+        Ok(offset)
     }
 
-    /// Starts the next segment with this batch. The segment header, the opening record and the
-    /// writes still take one write and one fsync.
-    fn write_next_segment(&mut self, buffer: &mut BytesMut, kept: u64) -> Result<u64, AppendError> {
-        let need = buffer.len().next_multiple_of(ALIGNMENT) as u64 + kept;
-        let next = self.next_segment(need)?;
-        let identity = segment_identity(self.shared.directory_id, next.number);
+    /// Starts the next segment with this batch, and returns the batch's offset. The segment header
+    /// and the batch still take one write and one fsync.
+    fn write_next_segment(&mut self, buffer: &mut [u8], kept: u64) -> Result<u64, AppendError> {
+        let end = buffer.len().next_multiple_of(ALIGNMENT) as u64;
+        let next = self.next_segment(end + kept)?;
         let header = SegmentHeader {
-            identity,
+            directory_id: self.shared.directory_id,
+            segment: next.number,
             previous_end: self.end,
             chain: self.chain,
             bytes: next.bytes,
         };
-        buffer[..SEGMENT_HEADER_BYTES].copy_from_slice(&header.to_bytes());
-        let batch = &mut buffer[SEGMENT_HEADER_BYTES..];
-        let checksum = BatchHeader::write(batch, identity, self.chain, true);
+        let (out, batch) = buffer.split_at_mut(HEADER_BYTES);
+        out.copy_from_slice(&header.to_record());
+        let chain = BatchHeader::write(batch, self.identity, next.number, self.chain);
         self.write_synced(&next, buffer, 0)?;
         self.begin(next);
-        let bytes = buffer.len() - SEGMENT_HEADER_BYTES;
-        Ok(self.advance(SEGMENT_HEADER_BYTES as u64, bytes, checksum))
+        (self.end, self.chain) = (end, chain);
+        Ok(HEADER_BYTES as u64)
     }
 
     fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
@@ -520,17 +415,6 @@ impl Wal {
         self.must_roll = false;
     }
 
-    /// Advances the end of the chain past the batch at `offset`, and returns the offset of the
-    /// batch's body.
-    fn advance(&mut self, offset: u64, bytes: usize, checksum: u32) -> u64 {
-        self.end = offset + bytes.next_multiple_of(ALIGNMENT) as u64;
-        self.chain = Chain {
-            next: self.chain.next + 1,
-            checksum,
-        };
-        offset + BATCH_HEADER_BYTES as u64
-    }
-
     /// Applies the synced writes to the index, which makes their entries readable.
     fn commit(&self, writes: &[&Write], runs: Vec<Vec<Run>>) {
         let index = self.shared.index.write();
@@ -540,12 +424,7 @@ impl Wal {
             offset: self.end,
         };
         for (write, runs) in writes.iter().zip(runs) {
-            index.log.apply(
-                write.hard_state,
-                write.base.as_deref(),
-                &write.entries,
-                &runs,
-            );
+            index.log.apply(write, &runs);
         }
     }
 }
@@ -568,42 +447,4 @@ fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
         return Err(Corruption::new(path, 0, what).into());
     }
     Ok(())
-}
-
-/// Encodes a batch, leaving space at the front for the batch header and for `lead` additional bytes
-/// before the header.
-fn encode_batch(
-    buffer: &mut BytesMut,
-    lead: usize,
-    opening: Option<&LogState>,
-    writes: &[&Write],
-) -> Vec<Vec<Run>> {
-    let body = lead + BATCH_HEADER_BYTES;
-    buffer.clear();
-    buffer.put_bytes(0, body);
-    if let Some(log) = opening {
-        encode_opening(log, buffer);
-    }
-    writes
-        .iter()
-        .map(|write| encode_write(write, body, buffer))
-        .collect()
-}
-
-/// Stores the identity. If the disk is full, it deletes the recycled files and retries.
-fn store_identity(
-    disk: &dyn Disk,
-    dir: &Path,
-    identity: &Identity,
-    recycled: &mut Vec<PathBuf>,
-) -> Result<(), OpenError> {
-    let stored = identity::store(disk, dir, identity);
-    if recycled.is_empty() || !matches!(stored, Err(OpenError::NoSpace { .. })) {
-        return stored;
-    }
-    for path in recycled.drain(..) {
-        let removed = disk.remove(&path);
-        removed.map_err(|error| OpenError::io(&path, error))?;
-    }
-    identity::store(disk, dir, identity)
 }

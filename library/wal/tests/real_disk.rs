@@ -65,7 +65,7 @@ fn log_persists_across_restarts_and_is_locked() {
         cluster: 7,
         ..identity()
     };
-    wal.set_identity(&joined).expect("stores");
+    wal.set_identity(&joined, &[]).expect("stores");
     wal.append(&[&vote(8)]).expect("appends");
     wal.maintenance().expect("upkeep");
     let error = open(&dir)

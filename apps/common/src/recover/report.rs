@@ -31,18 +31,12 @@ pub(super) fn describe_survivor(
     } else {
         ""
     };
-    let unfinished = if survivor.is_unfinished {
-        "  recovery:   interrupted by a crash; it completes on the next start\n"
-    } else {
-        ""
-    };
     let members = survivor.membership.members.iter();
     let members: Vec<String> = members
         .map(|entry| member(entry, survivor, format_id))
         .collect();
     format!(
-        "replica {replica} in {}, of cluster {cluster:x}\n\
-        {unfinished}  \
+        "replica {replica} in {}, of cluster {cluster:x}\n  \
            log:        ends at {}{torn}; latest term is {term}\n  \
            committed:  up to index {committed} or later\n  \
            snapshot:   {snapshot}\n  \

@@ -5,9 +5,12 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
+use littleraft::storage::Write;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use littleraft_launcher::client::Outcome;
+use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
@@ -185,29 +188,29 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
 fn torn_tail_is_truncated() {
     let mut kept = SeededServer::killed();
     let path = kept.segment();
+    let log = OfflineWal::read(Arc::new(RealDisk), &kept.data(), Options::default());
+    let log = log
+        .expect("log should be intact")
+        .expect("log should exist");
+    let write = Write {
+        number: 0,
+        hard_state: log.restored().hard_state,
+        base: None,
+        entries: [].into(),
+    };
+    let mut wal = log.open().expect("log should open");
+    wal.append(&[&write]).expect("append should succeed");
+    drop(wal);
+    // Simulate a crash during that write, which leaves only the start of its batch on disk.
     let mut torn = fs::read(&path).expect("path should exist");
-    let end = end_of_log(&torn);
-    // Simulate a crash during a write, which leaves only the first half of a batch on disk.
-    let truncated = b"RLTB and then not all that was to come".repeat(3);
-    torn[end..end + truncated.len()].copy_from_slice(&truncated);
+    let end = torn.windows(8).rposition(|bytes| bytes == b"LRBATCH\n");
+    let end = end.expect("segment should have a batch");
+    torn[end + 24..].fill(0);
     fs::write(&path, torn).expect("file should be writable");
     kept.is_intact();
     let (path, logged) = (path.display(), kept.0.logged());
     let cut = format!("truncated a torn write at byte {end} of {path}; it was never acknowledged");
     assert!(logged.contains(&cut), "no {cut:?} in: {logged}");
-}
-
-/// Returns the end of the last batch. Each batch header contains its length (see the log's
-/// FORMAT.md).
-fn end_of_log(segment: &[u8]) -> usize {
-    let mut end = 64;
-    while segment[end..].starts_with(b"RLTB") {
-        let length = segment[end + 24..end + 28]
-            .try_into()
-            .expect("slice should have four bytes");
-        end += (40 + u32::from_le_bytes(length) as usize).next_multiple_of(8);
-    }
-    end
 }
 
 #[test]

@@ -240,16 +240,16 @@ fn unrecoverable_directory_is_reported() {
             "identity",
             &[8],
             1,
-            "identity has format version 99, but this binary reads version 8",
+            "identity has format version 99, but this binary reads version 10",
         ),
         ("identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.
         ("manifest", &[0, 4096], 3, "manifest is corrupt at byte 0"),
         (
             "0000000000000001.log",
-            &[70],
+            &[110],
             3,
-            "0000000000000001.log is corrupt at byte 64",
+            "0000000000000001.log is corrupt at byte 96",
         ),
     ];
     for (file, offsets, code, logged) in files {

@@ -123,10 +123,9 @@ impl Storage for WalStorage {
     }
 
     fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        self.opened()
-            .wal
-            .set_identity(identity)
-            .map_err(open_failed)
+        let open = self.opened();
+        let stored = open.wal.set_identity(identity, &[]);
+        stored.map_err(|error| open.failure(error))
     }
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {

@@ -10,20 +10,44 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, BytesMut};
-use littleraft_core::{Codec, LogId, SnapshotMeta};
+use littleraft_core::{LogId, SnapshotMeta};
+use minicbor::{Decode, Encode};
 
-use crate::FORMAT_VERSION;
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::Corruption;
+use crate::record::Record;
 pub use reader::SnapshotReader;
 
-const MAGIC: &[u8; 8] = b"LRSNAPS\n";
-const END_MAGIC: u32 = 0x444e_4552;
-const HEADER_BYTES: usize = 20;
-const TRAILER_BYTES: usize = 20;
-const BASE_BYTES_MAX: usize = 1 << 20;
+const LABEL_BYTES_MAX: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 const KEPT: usize = 2;
+
+/// The record before a snapshot's content.
+#[derive(Encode, Decode)]
+struct Label {
+    #[n(0)]
+    directory_id: u64,
+    #[n(1)]
+    base: SnapshotMeta,
+}
+
+impl Record for Label {
+    const KIND: &[u8; 8] = b"LRSNAPS\n";
+}
+
+/// The record after a snapshot's content, which verifies that content.
+#[derive(Encode, Decode)]
+struct Trailer {
+    #[n(0)]
+    length: u64,
+    #[n(1)]
+    checksum: u32,
+}
+
+impl Record for Trailer {
+    const KIND: &[u8; 8] = b"LRSNEND\n";
+    const PADDED_BYTES: usize = 48;
+}
 
 /// An error returned when a snapshot cannot be written, stored or opened.
 #[derive(Debug, thiserror::Error)]
@@ -260,15 +284,12 @@ impl SnapshotStore {
         file: Arc<dyn DiskFile>,
         path: PathBuf,
     ) -> SnapshotWriter {
-        let mut encoded = BytesMut::new();
-        self.directory_id.encode(&mut encoded);
-        base.encode(&mut encoded);
-        let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        buffer.put_slice(MAGIC);
-        buffer.put_u32_le(FORMAT_VERSION);
-        buffer.put_u32_le(encoded.len() as u32);
-        buffer.put_u32_le(crc32c::crc32c(&encoded));
-        buffer.put_slice(&encoded);
+        let label = Label {
+            directory_id: self.directory_id,
+            base: base.clone(),
+        };
+        let mut buffer = label.to_record();
+        buffer.reserve(BUFFER_BYTES);
         SnapshotWriter {
             store: self.clone(),
             unfinished: Unfinished {
@@ -277,7 +298,7 @@ impl SnapshotStore {
                 is_kept: false,
             },
             file,
-            base: base.clone(),
+            base: label.base,
             content: buffer.len() as u64,
             written: 0,
             buffer,
@@ -417,12 +438,8 @@ impl SnapshotWriter {
     }
 
     fn end(&mut self) -> Result<(), SnapshotError> {
-        let mut trailer = BytesMut::with_capacity(TRAILER_BYTES);
-        trailer.put_u32_le(END_MAGIC);
-        trailer.put_u64_le(self.length);
-        trailer.put_u32_le(self.checksum);
-        trailer.put_u32_le(crc32c::crc32c(&trailer));
-        self.buffer.put_slice(&trailer);
+        let (length, checksum) = (self.length, self.checksum);
+        self.buffer.put(Trailer { length, checksum }.to_record());
         self.write_out()
     }
 

@@ -4,15 +4,13 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
-use littleraft_core::{Codec, SnapshotMeta};
+use bytes::Bytes;
+use littleraft_core::SnapshotMeta;
 
-use super::{
-    BASE_BYTES_MAX, BUFFER_BYTES, END_MAGIC, HEADER_BYTES, MAGIC, SnapshotError, TRAILER_BYTES,
-};
-use crate::FORMAT_VERSION;
+use super::{BUFFER_BYTES, LABEL_BYTES_MAX, Label, SnapshotError, Trailer};
 use crate::disk::{Disk, DiskFile};
 use crate::error::Corruption;
+use crate::record::Record;
 
 /// A reader that verifies a snapshot's content while reading it. If the content is corrupt, the
 /// read that reaches the end fails with [`io::ErrorKind::InvalidData`].
@@ -36,71 +34,39 @@ impl SnapshotReader {
         directory_id: u64,
     ) -> Result<Result<Self, Corruption>, SnapshotError> {
         let failed = |error| SnapshotError::io(path, error);
-        let corrupt = |offset, what: &str| Ok(Err(Corruption::new(path, offset, what)));
+        let corrupt = |offset, what: String| Ok(Err(Corruption::new(path, offset, what)));
         let file = disk.open(path).map_err(failed)?;
-        let bytes = file.length().map_err(failed)?;
-        let mut header = [0; HEADER_BYTES];
-        let filled = file.read_at(&mut header, 0).map_err(failed)?;
-        if filled < HEADER_BYTES || &header[..8] != MAGIC {
-            return corrupt(0, "invalid magic number for a snapshot");
-        }
-        let mut header = &header[8..];
-        let (version, length, checksum) = (
-            header.get_u32_le(),
-            header.get_u32_le(),
-            header.get_u32_le(),
-        );
-        let frame = (HEADER_BYTES + TRAILER_BYTES) as u64;
-        if length as usize > BASE_BYTES_MAX || u64::from(length) + frame > bytes {
-            return corrupt(0, "invalid header length");
-        }
-        let mut label = vec![0; length as usize];
-        let filled = file
-            .read_at(&mut label, HEADER_BYTES as u64)
-            .map_err(failed)?;
-        if filled < label.len() || crc32c::crc32c(&label) != checksum {
-            return corrupt(HEADER_BYTES as u64, "header checksum mismatch");
-        }
-        // The version is not covered by a checksum. Corruption is still detected, because the
-        // version must match the version in the identity file, and that file has already been read.
-        if version != FORMAT_VERSION {
-            return corrupt(
-                8,
-                "the format version differs from that of the data directory",
-            );
-        }
-        let mut label = Bytes::from(label);
-        let (Ok(recorded), Ok(base)) = (u64::decode(&mut label), SnapshotMeta::from_bytes(label))
-        else {
-            return corrupt(HEADER_BYTES as u64, "invalid header");
+        let read = |offset, length| {
+            let mut bytes = vec![0; length];
+            let filled = file.read_at(&mut bytes, offset).map_err(failed)?;
+            bytes.truncate(filled);
+            Ok(bytes)
         };
-        if recorded != directory_id {
-            let (file, given) = (path.to_path_buf(), directory_id);
+        let file_bytes = file.length().map_err(failed)?;
+        let end = file_bytes.saturating_sub(Trailer::PADDED_BYTES as u64);
+        let trailer = match Trailer::from_record(&read(end, Trailer::PADDED_BYTES)?) {
+            Ok(trailer) => trailer,
+            Err(error) => return corrupt(end, format!("invalid snapshot trailer: {error}")),
+        };
+        let content = end.saturating_sub(trailer.length);
+        let label = match Label::from_record(&read(0, content.min(LABEL_BYTES_MAX) as usize)?) {
+            Ok(label) => label,
+            Err(error) => return corrupt(0, format!("invalid snapshot header: {error}")),
+        };
+        if label.directory_id != directory_id {
             return Err(SnapshotError::DirectoryMismatch {
-                file,
-                recorded,
-                given,
+                file: path.to_path_buf(),
+                recorded: label.directory_id,
+                given: directory_id,
             });
-        }
-        let mut trailer = [0; TRAILER_BYTES];
-        let place = bytes - TRAILER_BYTES as u64;
-        file.read_at(&mut trailer, place).map_err(failed)?;
-        let sum = crc32c::crc32c(&trailer[..TRAILER_BYTES - 4]);
-        let mut trailer = &trailer[..];
-        let magic = trailer.get_u32_le();
-        let (content_length, content_sum) = (trailer.get_u64_le(), trailer.get_u32_le());
-        let content = HEADER_BYTES as u64 + u64::from(length);
-        let fits = content.checked_add(content_length) == Some(place);
-        if magic != END_MAGIC || trailer.get_u32_le() != sum || !fits {
-            return corrupt(place, "invalid snapshot trailer");
         }
         Ok(Ok(Self {
             file,
             path: path.to_path_buf(),
-            base,
+            base: label.base,
             content,
-            length: content_length,
-            checksum: content_sum,
+            length: trailer.length,
+            checksum: trailer.checksum,
             offset: 0,
             running_checksum: 0,
             summed_to: 0,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft_core::{Restored, Write};
+use littleraft_core::{Identity, Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
@@ -68,20 +68,16 @@ fn vote_and_later_entries_are_never_lost() {
             let disk = intact.after_kill();
             flip(&disk, &segment(1), 200);
             flip(&disk, path, offset);
-            match compact(&disk, APPLIED, 1) {
-                Ok(true) => {
-                    dropped += 1;
-                    assert_eq!(
-                        open(&disk).unwrap().1.restored,
-                        expected,
-                        "{path:?} at {offset}"
-                    );
-                }
-                Ok(false) => {
-                    rejected += 1;
-                    assert_ne!(*path, segment(1), "byte {offset} precedes the state");
-                }
-                Err(error) => assert!(error.to_string().contains("format version"), "{error}"),
+            if compact(&disk, APPLIED, 1).unwrap() {
+                dropped += 1;
+                assert_eq!(
+                    open(&disk).unwrap().1.restored,
+                    expected,
+                    "{path:?} at {offset}"
+                );
+            } else {
+                rejected += 1;
+                assert_ne!(*path, segment(1), "byte {offset} precedes the state");
             }
         }
     }
@@ -118,4 +114,18 @@ fn interrupted_compaction_is_repeated() {
             break;
         }
     }
+}
+
+#[test]
+fn identity_of_the_newest_batch_is_kept() {
+    let (disk, mut wal, _) = log_of(14);
+    let recovered = Identity {
+        cluster: 0xc2,
+        ..identity()
+    };
+    wal.set_identity(&recovered, &[&write(43, 1, 2)]).unwrap();
+    let disk = disk.after_kill();
+    flip(&disk, &segment(1), 200);
+    assert!(compact(&disk, APPLIED, 1).unwrap());
+    assert_eq!(open(&disk).unwrap().1.identity, recovered);
 }

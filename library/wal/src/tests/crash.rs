@@ -8,6 +8,7 @@ use littleraft_core::{Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
+use crate::segment::ALIGNMENT;
 use crate::{OpenError, Wal};
 
 const SECTOR_BYTES: usize = 512;
@@ -341,7 +342,7 @@ fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
         .rposition(|byte| *byte != 0)
         .expect("segment should contain data")
         + 1;
-    let end = end.next_multiple_of(8);
+    let end = end.next_multiple_of(ALIGNMENT);
     pieced[end..].copy_from_slice(&other.bytes(&path)[end..]);
     one.set_bytes(&path, pieced);
     let (_wal, recovered) = open(&one).expect("foreign batch should count as a torn write");

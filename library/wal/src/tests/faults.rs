@@ -9,6 +9,7 @@ use littleraft_core::{Entry, HardState, LogId, MemberId, Write};
 
 use super::disk::{Op, TestDisk};
 use super::harness::*;
+use crate::segment::HEADER_BYTES;
 use crate::{AppendError, OpenError, ReadError, Wal};
 
 #[test]
@@ -407,7 +408,7 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
         .collect();
     for pair in segments.windows(2) {
         let image = disk.after_kill();
-        for (path, offset) in [(&pair[0], 70), (&pair[1], 20)] {
+        for (path, offset) in [(&pair[0], HEADER_BYTES + 6), (&pair[1], 20)] {
             let mut rotten = image.bytes(path);
             rotten[offset] ^= 1;
             image.set_bytes(path, rotten);
@@ -440,7 +441,7 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     segments.pop().expect("spare segment should exist");
     let active = segments.pop().expect("active segment should exist");
     let mut rotten = disk.bytes(&active);
-    rotten[70] ^= 1;
+    rotten[HEADER_BYTES + 6] ^= 1;
     disk.set_bytes(&active, rotten);
     let error = open(&disk)
         .map(|_| ())

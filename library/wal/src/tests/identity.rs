@@ -60,20 +60,22 @@ fn existing_directory_keeps_its_identity() {
 fn set_identity_is_atomic_under_a_crash_at_any_point() {
     let (disk, mut wal) = joining();
     let before = disk.written();
-    wal.set_identity(&identity()).expect("stores");
+    wal.set_identity(&identity(), &[]).expect("stores");
     let (steps, bytes) = (disk.take_ops().len(), disk.written() - before);
     assert!(steps >= 4 && bytes > 24, "{steps} steps, {bytes} bytes");
     check_crashes(&disk, &[identity()], "after completion");
     for at in 0..steps {
         let (disk, mut wal) = joining();
         disk.fail_op(at, io::ErrorKind::Other);
-        wal.set_identity(&identity()).expect_err("step should fail");
+        wal.set_identity(&identity(), &[])
+            .expect_err("step should fail");
         check_crashes(&disk, &[unjoined(), identity()], &format!("step {at}"));
     }
     for at in 0..bytes {
         let (disk, mut wal) = joining();
         disk.cut_power_after(at);
-        wal.set_identity(&identity()).expect_err("power is lost");
+        wal.set_identity(&identity(), &[])
+            .expect_err("power is lost");
         check_crashes(&disk, &[unjoined(), identity()], &format!("byte {at}"));
     }
 }
@@ -89,4 +91,36 @@ fn log_without_an_identity_file_is_corrupt() {
     for result in [Wal::identity(&*disk, dir).map(drop), open(&disk).map(drop)] {
         assert!(matches!(result, Err(OpenError::Corrupt(_))), "{result:?}");
     }
+}
+
+/// Corruption would start a repair, which moves the data aside.
+#[test]
+fn older_format_is_not_corruption() {
+    let (disk, path) = (
+        Arc::new(TestDisk::default()),
+        Path::new(DIR).join("identity"),
+    );
+    open(&disk).expect("opens");
+    let version_8 = [&b"LRIDENT\n\x08\0\0\0"[..], &[7; 29]].concat();
+    disk.set_bytes(&path, version_8);
+    disk.take_ops();
+    let error = open(&disk)
+        .map(drop)
+        .expect_err("format should be rejected");
+    assert!(
+        matches!(error, OpenError::FormatMismatch { found: 8, .. }),
+        "{error}"
+    );
+    assert_eq!(disk.take_ops(), []);
+}
+
+#[test]
+fn rejected_identity_is_not_stored_by_a_later_append() {
+    let (disk, mut wal) = joining();
+    disk.set_room(Some(disk.used()));
+    wal.set_identity(&identity(), &[&write(1, 100, 1)])
+        .expect_err("disk should be full");
+    wal.append(&writes().each_ref()).expect("appends");
+    disk.set_room(None);
+    check_crashes(&disk, &[unjoined()], "after the append");
 }

@@ -313,7 +313,7 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
     assert!(reader.seek(SeekFrom::End(-91)).is_err());
     let path = disk.paths().pop().expect("snapshot should exist");
     let mut rotten = disk.bytes(&path);
-    let place = rotten.len() - 30;
+    let place = rotten.len() - 60;
     rotten[place] ^= 1;
     disk.set_bytes(&path, rotten);
     let mut reader = open();

@@ -1,18 +1,20 @@
 //! Tests of quorum-loss recovery, which creates a new cluster from the last surviving replica. A
 //! crash at any step must leave the directory in either the old or the new cluster.
 
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use littleraft_core::{
-    Codec, Entry, EntryKind, HardState, LogId, Member, MemberId, Membership, Restored, Write,
+    Codec, Entry, EntryKind, HardState, Identity, LogId, Member, MemberId, Membership, Restored,
+    Write,
 };
 
+use super::crash::files;
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::recovery_plan::Plan;
-use crate::{Disk, OfflineWal, OpenError, Rewrite};
+use crate::{Disk, OfflineWal, OpenError};
 
 const NEW: u64 = 0xc2;
 
@@ -50,13 +52,6 @@ fn alone() -> Write {
     }
 }
 
-fn rewrite() -> Rewrite {
-    Rewrite {
-        cluster: NEW,
-        write: alone(),
-    }
-}
-
 fn before() -> Restored {
     model(&history())
 }
@@ -85,13 +80,20 @@ fn survivor(disk: &Arc<TestDisk>) -> OfflineWal {
     found.expect("directory should contain a replica")
 }
 
-/// Completes an unfinished recovery or starts a new one, like the command-line tool.
-fn recover(disk: &Arc<TestDisk>) -> Result<(), OpenError> {
-    match survivor(disk) {
-        unfinished if unfinished.is_unfinished() => unfinished.finish(),
-        done if done.is_recovered() => Ok(()),
-        other => other.rewrite(rewrite()),
+fn move_to(disk: &Arc<TestDisk>, cluster: u64, write: &Write) -> Result<(), Box<dyn Error>> {
+    let identity = Identity {
+        cluster,
+        ..identity()
+    };
+    Ok(survivor(disk).open()?.set_identity(&identity, &[write])?)
+}
+
+/// Starts a recovery, or syncs an earlier one, like the command-line tool.
+fn recover(disk: &Arc<TestDisk>) -> Result<(), Box<dyn Error>> {
+    if survivor(disk).identity().cluster == NEW {
+        return Ok(survivor(disk).open()?.checkpoint()?);
     }
+    move_to(disk, NEW, &alone())
 }
 
 fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
@@ -156,59 +158,35 @@ fn p59_recovery_is_atomic_under_power_loss_at_every_byte() {
     }
 }
 
-/// Startup completes an interrupted recovery, and may itself crash at any step.
+/// A killed recovery may leave its append in the page cache, where the next attempt finds it.
 #[test]
-fn p59_startup_completes_an_interrupted_recovery() {
-    let half = written();
-    half.take_ops();
-    recover(&half).expect("recovery should succeed");
-    let ops = half.take_ops();
-    let is_named = |op: &super::disk::Op| matches!(op, super::disk::Op::Rename(_, to) if to.ends_with("recovered"));
-    let named = ops
-        .iter()
-        .position(is_named)
-        .expect("plan should be renamed into place");
-    let cut_short = || {
+fn repeated_recovery_is_durable() {
+    for at in 0.. {
         let disk = written();
         disk.take_ops();
-        // The rename is durable one step later.
-        disk.fail_op(named + 2, io::ErrorKind::Other);
-        recover(&disk).expect_err("injected fault should fail the recovery");
-        disk.after_power_cut()
-    };
-    let unfinished = survivor(&cut_short());
-    assert!(unfinished.is_unfinished());
-    assert_eq!(unfinished.identity().cluster, NEW);
-    assert_eq!(*unfinished.restored(), before());
-    drop(unfinished);
-
-    let disk = cut_short();
-    disk.take_ops();
-    drop(open(&disk).expect("log should open"));
-    for at in 0..disk.take_ops().len() {
-        let disk = cut_short();
-        disk.take_ops();
         disk.fail_op(at, io::ErrorKind::Other);
-        drop(open(&disk));
-        check_recovered(&disk.after_power_cut(), &format!("cut at step {at}"));
+        if recover(&disk).is_ok() {
+            break;
+        }
+        recover(&disk).expect("second attempt should succeed");
+        check_recovered(&disk.after_power_cut(), &format!("step {at}"));
     }
 }
 
 #[test]
 fn inspection_is_read_only_and_takes_the_lock() {
     let disk = written();
-    let files = |disk: &TestDisk| -> Vec<(PathBuf, Vec<u8>)> {
+    let contents = |disk: &TestDisk| -> Vec<(PathBuf, Vec<u8>)> {
         let paths = disk.paths().into_iter();
         paths
             .map(|path| (path.clone(), disk.bytes(&path)))
             .collect()
     };
-    let found = files(&disk);
+    let found = contents(&disk);
     disk.take_ops();
     let looked_at = survivor(&disk);
     assert_eq!(*looked_at.restored(), before());
     assert_eq!(looked_at.identity().cluster, identity().cluster);
-    assert!(!looked_at.is_recovered() && !looked_at.is_unfinished());
     assert!(looked_at.snapshots().list().expect("none").is_empty());
     let error = open(&disk)
         .map(drop)
@@ -216,7 +194,7 @@ fn inspection_is_read_only_and_takes_the_lock() {
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     drop(looked_at);
     assert_eq!(disk.take_ops(), []);
-    assert_eq!(files(&disk), found);
+    assert_eq!(contents(&disk), found);
 
     let (_running, _) = open(&disk).expect("log should open");
     let error = read(&disk)
@@ -241,55 +219,49 @@ fn recovered_replica_can_be_recovered_again() {
     let (mut wal, _) = open(&disk).expect("opens");
     wal.append(&[&write(15, 3, 10)]).expect("appends");
     drop(wal);
-    let mut again = rewrite();
-    again.cluster = 0xc3;
-    let entries = Arc::make_mut(&mut again.write.entries);
+    let mut again = alone();
+    let entries = Arc::make_mut(&mut again.entries);
     entries[0].position = LogId::new(18, 11);
     entries[1].position = LogId::new(19, 11);
-    again.write.hard_state.term = 11;
-    let expected = again.write.clone();
-    survivor(&disk)
-        .rewrite(again)
-        .expect("recovery should succeed");
+    again.hard_state.term = 11;
+    move_to(&disk, 0xc3, &again).expect("recovery should succeed");
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.identity.cluster, 0xc3);
-    let all = [&history()[..], &[alone(), write(15, 3, 10), expected]].concat();
+    let all = [&history()[..], &[alone(), write(15, 3, 10), again]].concat();
     assert_eq!(recovered.restored, model(&all));
 }
 
+/// The recovery's append is the last one, so its corruption could be mistaken for a torn write.
 #[test]
-fn corrupt_newer_or_foreign_plan_is_rejected() {
+fn corruption_does_not_undo_a_recovery() {
     let disk = written();
     recover(&disk).expect("recovery should succeed");
-    let path = PathBuf::from(DIR).join("recovered");
-    let sound = disk.bytes(&path);
-    for at in 0..sound.len() {
-        let image = disk.after_kill();
-        let mut rotten = sound.clone();
-        rotten[at] ^= 0x55;
-        image.set_bytes(&path, rotten);
-        let error = open(&image).map(drop).expect_err("plan should be rejected");
-        assert!(
-            matches!(
-                error,
-                OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }
-            ),
-            "byte {at}: {error}"
-        );
-        let error = read(&image).map(drop).expect_err("plan should be rejected");
-        let message = error.to_string();
-        assert!(message.contains("recovered"), "byte {at}: {message}");
+    for path in files(&disk) {
+        let intact = disk.bytes(&path);
+        let used = intact.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        for at in 0..=used {
+            let (image, mut bytes) = (disk.after_kill(), intact.clone());
+            bytes[at] ^= 0x55;
+            image.set_bytes(&path, bytes);
+            if let Ok((_, found)) = open(&image) {
+                let found = (found.identity.cluster, found.restored);
+                assert_eq!(found, (NEW, after()), "byte {at} of {path:?}");
+            }
+        }
     }
-    let mut anothers = sound;
-    anothers[24] ^= 1;
-    let checksum = crc32c::crc32c(&anothers[16..]);
-    anothers[12..16].copy_from_slice(&checksum.to_le_bytes());
-    disk.set_bytes(&path, anothers);
-    let error = open(&disk).map(drop).expect_err("plan should be rejected");
-    assert!(
-        error.to_string().contains("another data directory"),
-        "{error}"
-    );
+}
+
+#[test]
+fn new_cluster_id_outlives_the_segment_of_the_recovery() {
+    let disk = written();
+    recover(&disk).expect("recovery should succeed");
+    let (mut wal, _) = open(&disk).expect("opens");
+    for index in 15..100 {
+        let writes = [&write(index, 1, 9), &write_with_base(index, 9)];
+        wal.append(&writes).expect("appends");
+        wal.maintenance().expect("maintains");
+    }
+    assert_eq!(survivor(&disk.after_power_cut()).identity().cluster, NEW);
 }
 
 /// A repair moves the files aside one by one. If it is interrupted, the next start must continue it.
@@ -309,50 +281,6 @@ fn partly_moved_directory_is_corrupt() {
         let error = open(&disk).map(drop).expect_err("the log is incomplete");
         assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}");
     }
-}
-
-/// Corruption can destroy the newest batch before a checkpoint covers it. The recovery then cannot
-/// be completed, and the log must be reported as corrupt.
-#[test]
-fn plan_without_its_log_is_corruption() {
-    let recovered = written();
-    recover(&recovered).expect("recovers");
-    let plan = recovered.bytes(&Path::new(DIR).join("recovered"));
-    let disk = Arc::new(TestDisk::default());
-    drop(open(&disk).expect("opens"));
-    let path = Path::new(DIR).join("recovered");
-    drop(crate::Disk::create(&*disk, &path).expect("file should be created"));
-    disk.set_bytes(&path, plan);
-    let error = open(&disk)
-        .map(drop)
-        .expect_err("plan without its log should be rejected");
-    assert!(matches!(error, OpenError::Corrupt(_)), "{error}");
-    assert!(error.to_string().contains("recovered"), "{error}");
-}
-
-/// If a plan has no entries, startup cannot detect that its write is already in the log, and would
-/// repeat the write and overwrite newer entries.
-#[test]
-fn p59_plan_without_entries_is_corruption() {
-    let disk = written();
-    recover(&disk).expect("recovery should succeed");
-    let recovered = survivor(&disk).identity();
-    let plan = Plan {
-        cluster: NEW,
-        write: Write {
-            entries: [].into(),
-            ..alone()
-        },
-    };
-    plan.store(&*disk, Path::new(DIR), &recovered)
-        .expect("plan should be stored");
-    let Err(OpenError::Corrupt(corruption)) = open(&disk) else {
-        panic!("expected a corruption error");
-    };
-    assert!(
-        corruption.to_string().contains("without entries"),
-        "{corruption}"
-    );
 }
 
 /// A recovery may depend on a snapshot that was received just before the process was killed.

@@ -1,14 +1,14 @@
-//! Targets that corrupt the files in a data directory: the log, the manifest, the identity, the
-//! recovery plan or a snapshot.
+//! Targets that corrupt the files in a data directory: the log, the manifest, the identity or a
+//! snapshot.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arbtest::arbitrary::{Result, Unstructured};
-use littleraft_core::{HardState, Identity, LogId, ReplicaId, Write};
+use littleraft_core::{Codec, HardState, Identity, LogId, ReplicaId, Write};
 use littleraft_sim::SimDisk;
-use littleraft_wal::{OfflineWal, Options, Rewrite, SnapshotStore, Wal};
+use littleraft_wal::{OfflineWal, Options, SnapshotStore, Wal};
 
 use crate::memory::within;
 use crate::mutate::{mutate, number_at, put_checksum};
@@ -19,6 +19,8 @@ const OPTIONS: Options = Options {
     segment_bytes: 1 << 10,
     tail_bytes: 1 << 20,
 };
+/// The size of the fields before a record's value. See `library/wal/FORMAT.md`.
+const RECORD_PREFIX: usize = 20;
 const MAX_AMPLIFICATION: usize = 32;
 const SLACK_BYTES: usize = 4 << 20;
 
@@ -81,7 +83,7 @@ fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<LogId> {
     Ok(last)
 }
 
-/// Runs quorum-loss recovery, so that the directory has a completed plan.
+/// Runs quorum-loss recovery, so that the log contains two cluster ids.
 fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -> Result<()> {
     let survivor = OfflineWal::read(disk.clone(), Path::new(DIR), OPTIONS);
     let survivor = survivor
@@ -99,11 +101,13 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -
         base: None,
         entries: vec![entry].into(),
     };
-    let rewrite = Rewrite {
+    let recovered = Identity {
         cluster: 0xc2,
-        write,
+        ..identity()
     };
-    survivor.rewrite(rewrite).expect("write should succeed");
+    let mut wal = survivor.open().expect("log should open");
+    wal.set_identity(&recovered, &[&write])
+        .expect("write should succeed");
     Ok(())
 }
 
@@ -158,15 +162,8 @@ fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool)
     }
     mutate(u, bytes)?;
     if fix {
-        // The identity file, the recovery plan and both manifest slots start with a magic number, a
-        // version and a checksum of the remaining bytes.
-        let whole = 16..bytes.len();
-        match path.file_name().and_then(|name| name.to_str()) {
-            Some("manifest") => [0, 4096]
-                .into_iter()
-                .for_each(|slot| put_checksum(bytes, slot + 12, slot + 16..slot + 48)),
-            _ => put_checksum(bytes, 12, whole),
-        }
+        // The manifest has a record in each of its two slots.
+        bytes.chunks_mut(4096).for_each(fix_record);
     }
     Ok(())
 }
@@ -175,21 +172,55 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
+/// Recomputes the checksum of the record at the start of `bytes`.
+fn fix_record(bytes: &mut [u8]) {
+    put_checksum(bytes, 12, 16..record_end(bytes));
+}
+
+fn record_end(bytes: &[u8]) -> usize {
+    RECORD_PREFIX.saturating_add(number_at(bytes, 16) as usize)
+}
+
+/// Decodes the value of the record at the start of `bytes`, and stores it again if `change` returns
+/// `Some`.
+fn change_record<T: Codec>(
+    bytes: &mut [u8],
+    change: impl FnOnce(&mut T) -> Option<()>,
+) -> Option<()> {
+    let end = record_end(bytes);
+    let space = bytes.get_mut(RECORD_PREFIX..end)?;
+    let mut value = T::decode(&mut space.to_vec().into()).ok()?;
+    change(&mut value)?;
+    let encoded = value.to_bytes();
+    space.get_mut(..encoded.len())?.copy_from_slice(&encoded);
+    fix_record(bytes);
+    Some(())
+}
+
 /// Recomputes every checksum in a segment, and chains each batch to its predecessor.
 fn fix_segment(bytes: &mut [u8]) {
-    const HEADER: usize = 64;
-    const BATCH_HEADER: usize = 40;
-    put_checksum(bytes, 12, 16..HEADER);
-    let mut at = HEADER;
-    let mut previous = number_at(bytes, 40);
-    while bytes.len() >= at + BATCH_HEADER && bytes[at..at + 4] == *b"RLTB" {
-        let length = number_at(bytes, at + 24) as usize;
-        let body = at + BATCH_HEADER..at.saturating_add(BATCH_HEADER).saturating_add(length);
-        put_checksum(bytes, at + 28, body.clone());
-        bytes[at + 32..at + 36].copy_from_slice(&previous.to_le_bytes());
-        put_checksum(bytes, at + 4, at + 8..at + BATCH_HEADER);
-        previous = number_at(bytes, at + 4);
-        at = body.end.saturating_add(7) / 8 * 8;
+    const HEADER: usize = 96;
+    type BatchHeader = (Identity, u64, (u64, u32), u32, u32);
+    fix_record(bytes);
+    let (mut at, mut previous) = (HEADER, None);
+    while let Some((header, rest)) = bytes
+        .get_mut(at..)
+        .and_then(|batch| batch.split_at_mut_checked(HEADER))
+    {
+        let fixed = change_record(
+            header,
+            |(_, _, chain, length, checksum): &mut BatchHeader| {
+                let body = rest.get(..*length as usize)?;
+                chain.1 = previous.unwrap_or(chain.1);
+                *checksum = crc32c::crc32c_append(chain.1, body);
+                previous = Some(*checksum);
+                at += (HEADER + body.len()).next_multiple_of(16);
+                Some(())
+            },
+        );
+        if fixed.is_none() {
+            break;
+        }
     }
 }
 
@@ -238,17 +269,13 @@ fn read_snapshots(store: &SnapshotStore) {
 }
 
 fn fix_snapshot(bytes: &mut [u8]) {
-    const HEADER: usize = 20;
-    const TRAILER: usize = 20;
-    let base = HEADER.saturating_add(number_at(bytes, 12) as usize);
-    put_checksum(bytes, 16, HEADER..base);
-    let Some(trailer) = bytes.len().checked_sub(TRAILER) else {
-        return;
-    };
-    if base <= trailer {
-        let content = (trailer - base) as u64;
-        bytes[trailer + 4..trailer + 12].copy_from_slice(&content.to_le_bytes());
-        put_checksum(bytes, trailer + 12, base..trailer);
-    }
-    put_checksum(bytes, trailer + 16, trailer..trailer + 16);
+    const TRAILER: usize = 48;
+    fix_record(bytes);
+    let start = record_end(bytes);
+    let (rest, trailer) = bytes.split_at_mut(bytes.len().saturating_sub(TRAILER));
+    change_record(trailer, |fields: &mut (usize, u32)| {
+        let content = rest.get(start..)?;
+        *fields = (content.len(), crc32c::crc32c(content));
+        Some(())
+    });
 }

@@ -195,8 +195,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn failed_to_start(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = Corruption::of_start(error).is_some();
-        // The checksums of the log's files do not cover their format version, so corruption of that
-        // field is not repaired automatically.
+        // A corrupt version in the identity file looks like another format, so it is not repaired
+        // automatically.
         let is_other_format = text.contains("has format version");
         let needs_operator = is_other_format || (is_corrupt && !self.hosts[&id].setup.heals);
         let is_misplaced = matches!(

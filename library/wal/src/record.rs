@@ -1,0 +1,117 @@
+//! The checksummed record, in which all metadata is stored: the identity, the manifest, and the
+//! headers of segments, batches and snapshots.
+//!
+//! ```text
+//! kind [u8; 8] | version u32 | checksum u32 | length u32 | value (CBOR) | zero padding
+//! ```
+//!
+//! The length counts the value and the padding, and the checksum covers everything after itself.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use littleraft_core::{Codec, DecodeError};
+
+use crate::FORMAT_VERSION;
+
+/// The size of the fields before the value.
+const PREFIX_BYTES: usize = 20;
+/// The offset of the first byte that the checksum covers.
+const CHECKED_FROM: usize = 16;
+
+/// The reason why some bytes are not a record of the expected kind.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidRecord {
+    #[error("invalid magic number")]
+    Kind,
+    #[error("unexpected version {0}")]
+    Version(u32),
+    #[error("the record is truncated")]
+    Length,
+    #[error("checksum mismatch")]
+    Checksum,
+    #[error(transparent)]
+    Value(#[from] DecodeError),
+}
+
+/// A value that is stored as a record.
+pub(crate) trait Record: Codec {
+    /// The magic number at the start of the record.
+    const KIND: &[u8; 8];
+    /// The size to which the record is padded, if it has a fixed place in a file.
+    const PADDED_BYTES: usize = 0;
+
+    fn to_record(&self) -> BytesMut {
+        let mut record = BytesMut::with_capacity(Self::PADDED_BYTES);
+        record.put_bytes(0, PREFIX_BYTES);
+        self.encode(&mut record);
+        record.resize(record.len().max(Self::PADDED_BYTES), 0);
+
+        let length = (record.len() - PREFIX_BYTES) as u32;
+        (&mut record[CHECKED_FROM..]).put_u32_le(length);
+        let checksum = crc32c::crc32c(&record[CHECKED_FROM..]);
+        let mut prefix = &mut record[..CHECKED_FROM];
+        prefix.put_slice(Self::KIND);
+        prefix.put_u32_le(FORMAT_VERSION);
+        prefix.put_u32_le(checksum);
+        record
+    }
+
+    /// Verifies and decodes the record at the start of `bytes`.
+    fn from_record(bytes: &[u8]) -> Result<Self, InvalidRecord> {
+        let mut rest = bytes.strip_prefix(Self::KIND).ok_or(InvalidRecord::Kind)?;
+        if bytes.len() < PREFIX_BYTES {
+            return Err(InvalidRecord::Length);
+        }
+        let (version, checksum, length) = (rest.get_u32_le(), rest.get_u32_le(), rest.get_u32_le());
+        // The version comes first, because another version may have another layout.
+        if version != FORMAT_VERSION {
+            return Err(InvalidRecord::Version(version));
+        }
+        let value = rest.get(..length as usize).ok_or(InvalidRecord::Length)?;
+        if crc32c::crc32c(&bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]) != checksum {
+            return Err(InvalidRecord::Checksum);
+        }
+        Ok(Self::decode(&mut Bytes::copy_from_slice(value))?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minicbor::{Decode, Encode};
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Encode, Decode)]
+    struct Older(#[n(0)] u64);
+
+    #[derive(Debug, PartialEq, Encode, Decode)]
+    struct Newer(#[n(0)] u64, #[n(1)] Option<u64>);
+
+    impl Record for Older {
+        const KIND: &[u8; 8] = b"EXAMPLE\n";
+        const PADDED_BYTES: usize = 48;
+    }
+
+    impl Record for Newer {
+        const KIND: &[u8; 8] = Older::KIND;
+    }
+
+    #[test]
+    fn every_changed_or_missing_byte_is_detected() {
+        let record = Older(7).to_record();
+        assert_eq!(record.len(), Older::PADDED_BYTES);
+        assert_eq!(Older::from_record(&record), Ok(Older(7)));
+        for at in 0..record.len() {
+            assert!(Older::from_record(&record[..at]).is_err(), "{at} bytes");
+            let mut corrupt = record.clone();
+            corrupt[at] ^= 4;
+            assert!(Older::from_record(&corrupt).is_err(), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn optional_field_can_be_added() {
+        let (older, newer) = (Older(7).to_record(), Newer(7, Some(8)).to_record());
+        assert_eq!(Older::from_record(&newer), Ok(Older(7)));
+        assert_eq!(Newer::from_record(&older), Ok(Newer(7, None)));
+    }
+}
