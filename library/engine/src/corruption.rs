@@ -28,8 +28,16 @@ impl Corruption {
     /// Returns the corruption that has prevented a start.
     pub fn of_start(error: &StartError) -> Option<Self> {
         match error {
-            StartError::Storage(StorageError::Corrupt(text)) => Some(Self::Log(text.to_string())),
+            StartError::Storage(error) => Self::of_log(error),
             StartError::CorruptState(text) => Some(Self::State(text.clone())),
+            _ => None,
+        }
+    }
+
+    /// Returns the corruption that has made the log unreadable.
+    pub fn of_log(error: &StorageError) -> Option<Self> {
+        match error {
+            StorageError::Corrupt(text) => Some(Self::Log(text.to_string())),
             _ => None,
         }
     }

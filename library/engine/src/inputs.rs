@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_core::{Input, MemberId, Message, ReplicaId, SnapshotMeta};
+use littleraft_core::{Input, Member, MemberId, Message, ReplicaId, SnapshotMeta};
 
-use crate::error::{ReadError, Rejected, TransferError};
+use crate::corruption::Corruption;
+use crate::error::{ReadError, Rejected, StopReason, TransferError};
 use crate::machine::applier::Applied;
 use crate::pending::Responder;
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
+use crate::requests::proposals::Submission;
 use crate::requests::reads::ReadTask;
-use crate::requests::submission::Submission;
 use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::SnapshotRead;
 
@@ -39,6 +40,15 @@ pub enum EngineInput<M: RawStateMachine> {
     SnapshotRead(MemberId, SnapshotRead),
     /// Another replica has rejected this one.
     Rejected(Rejected),
+    /// The initial members of an idle replica's cluster. A running engine ignores them.
+    Initialize(Vec<Member>),
+    /// Stops the engine for this reason, after a leader has transferred leadership.
+    Stop(StopReason),
+    /// A read has found corruption in old data, without which the replica can keep serving. The
+    /// engine stops for a repair once the other members form a majority.
+    Unreadable(Corruption),
+    /// Whether the member file was written. A failed write is repeated after a backoff.
+    MembersRecorded(bool),
     /// An input that only concerns the Raft core, such as a message, a completed sync or entries
     /// for a follower.
     Raft(Input),

@@ -4,10 +4,10 @@
 //! re-exports the user-facing types. Use this crate to drive a replica yourself, as the
 //! deterministic simulator does. Its other items may change in any release.
 //!
-//! An [`Engine`] connects the Raft algorithm to the callers that wait for it: it consumes
-//! [`EngineInput`]s and produces [`EngineOutputs`]. The driver passes the outputs to a
-//! [`LogWriter`], an [`Applier`] and [`FileWorker`], returns their results as further inputs, and
-//! calls [`Engine::wake`] at [`Engine::deadline`].
+//! An [`Engine`] connects the Raft algorithm to the callers that wait for it: [`Engine::step`]
+//! consumes [`EngineInput`]s and produces [`EngineOutputs`]. The driver passes the outputs to a
+//! [`LogWriter`], an [`Applier`] and a [`FileWorker`], returns their results as further inputs, and
+//! takes the next step no later than at [`Engine::deadline`].
 //!
 //! To read the source, start with `engine/mod.rs`. `requests` tracks pending requests, `machine`
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
@@ -39,7 +39,6 @@ mod log_writer;
 mod machine;
 mod outputs;
 mod requests;
-mod scheduler;
 mod snapshots;
 mod startup;
 mod state_machine;
@@ -72,9 +71,8 @@ pub use outputs::EngineOutputs;
 pub use requests::changes::ChangeRequest;
 pub use requests::completions::Completions;
 pub use requests::outcome::{Outcome, ProposalResult, Waiter};
+pub use requests::proposals::Submission;
 pub use requests::reads::ReadTask;
-pub use requests::submission::Submission;
-pub use scheduler::Scheduler;
 pub use snapshots::files::{FileWork, FileWorker, StoredChunk};
 pub use snapshots::snapshot_sender::SnapshotRead;
 pub use snapshots::source::{ChunkReader, SnapshotLabel, Source};

@@ -1,6 +1,6 @@
 //! The outputs of an engine.
 
-use littleraft_core::{Message, RaftEvent};
+use littleraft_core::Message;
 
 use crate::error::StopReason;
 use crate::event::Event;
@@ -29,6 +29,9 @@ pub struct EngineOutputs<M: RawStateMachine> {
     pub events: Vec<Event>,
     /// Completed requests whose callers must be woken.
     pub ended: Completions,
+    /// Whether to write the member file, once the status has been published. The driver must report
+    /// the [result](crate::EngineInput::MembersRecorded).
+    pub record_members: bool,
     /// Set if the replica must stop, for example because it was removed.
     pub stop: Option<StopReason>,
 }
@@ -42,17 +45,8 @@ impl<M: RawStateMachine> Default for EngineOutputs<M> {
             files: Vec::new(),
             events: Vec::new(),
             ended: Completions::default(),
+            record_members: false,
             stop: None,
         }
-    }
-}
-
-/// Returns the stop reason if the event is fatal to this replica.
-pub(super) fn reason_to_stop(event: &RaftEvent) -> Option<StopReason> {
-    match *event {
-        RaftEvent::Removed => Some(StopReason::Removed),
-        RaftEvent::ClusterLostEntries(at) => Some(StopReason::ClusterLostEntries { at }),
-        RaftEvent::Replaced => Some(StopReason::Replaced),
-        _ => None,
     }
 }

@@ -7,9 +7,8 @@ use littleraft_core::{Entry, LogId};
 use littleraft_engine::error::{ReadError, StorageError};
 use littleraft_engine::pending::Pending;
 use littleraft_engine::raw::{RawStateMachine, Snapshot};
-use littleraft_engine::{Corruption, FullSnapshot};
+use littleraft_engine::{Corruption, EngineInput, FullSnapshot};
 
-use crate::lifecycle::NodeInput;
 use crate::replica::Replica;
 
 /// A snapshot of a state machine, together with the library's own state.
@@ -52,8 +51,8 @@ impl<M: RawStateMachine> Replica<M> {
         self.runtime().export(move |applier| {
             // Beyond the durable index, the storage may still hold entries that have been replaced.
             let entries = applier.applied_entries(first, runtime.status.get().durable, max_bytes);
-            if let Err(StorageError::Corrupt(text)) = &entries {
-                runtime.push(NodeInput::Unreadable(Corruption::Log(text.to_string())));
+            if let Some(corruption) = entries.as_ref().err().and_then(Corruption::of_log) {
+                runtime.push(EngineInput::Unreadable(corruption));
             }
             entries.map_err(|error| match error {
                 StorageError::Compacted(_) => ReadError::Compacted { index: first },

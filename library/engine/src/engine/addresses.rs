@@ -61,16 +61,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.addresses.routes()
     }
 
-    /// Returns the last messages of an engine that stops. A leader notifies the members, so that
-    /// they need not wait for an election timeout.
-    pub fn stop_notices(&self) -> impl Iterator<Item = Box<Message>> {
-        let (raft, id) = (&self.raft, self.raft.config().id);
-        let others = raft.membership().ids().filter(move |other| *other != id);
-        others
-            .filter(|_| raft.state() == State::Leader)
-            .map(|other| raft.message(other, Body::Stopped))
-    }
-
     /// Adopts the latest membership, and sends the pings that are due.
     pub(super) fn update_addresses(&mut self, now: Now) {
         let members = &self.raft.membership().members;
@@ -225,7 +215,7 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Reports a misconfiguration once per interval. Returns `false` if there are too many.
-    pub fn warn(&mut self, now: Now, text: String) -> bool {
+    pub(super) fn warn(&mut self, now: Now, text: String) -> bool {
         let warnings = &mut self.peer_warnings;
         warnings.retain(|_, expires_at| now.monotonic < *expires_at);
         if warnings.len() < WARNINGS_MAX && !warnings.contains_key(&text) {
@@ -257,7 +247,7 @@ mod tests {
         let mut engine = engine(ELECTION);
         engine.configure_addresses(START, "", &[Member::voter(2, "b")]);
         for message in messages {
-            engine.step(START, EngineInput::message(message.into()));
+            engine.handle(START, EngineInput::message(message.into()));
         }
         let messages = engine.take_outputs(START).messages.into_iter();
         let pongs = messages.filter(|message| matches!(message.body, Body::Pong(..)));
@@ -291,7 +281,7 @@ mod tests {
     #[test]
     fn leader_of_another_cluster_does_not_set_the_time() {
         let mut engine = engine(ELECTION);
-        engine.step(START, EngineInput::message(heartbeat().into()));
+        engine.handle(START, EngineInput::message(heartbeat().into()));
         let before = engine.time_ahead();
         let append = littleraft_core::message::AppendEntries {
             stamp: Default::default(),
@@ -303,7 +293,7 @@ mod tests {
             acknowledged: None,
         };
         let (cluster, body) = (!heartbeat().cluster, Body::AppendEntries(append));
-        engine.step(
+        engine.handle(
             START,
             EngineInput::message(
                 Message {

@@ -1,50 +1,65 @@
 //! The engine, which connects the Raft core to pending requests. This file contains the main loop.
 
 mod addresses;
+pub(crate) mod admission;
+mod batching;
 mod leader_timers;
+mod member_file_timer;
+mod pause_detector;
 mod setup;
 mod snapshots;
+mod stop;
 mod users;
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::time::Duration;
 
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Apply, Codec, EntryKind, Input, LogId, MemberId, Message, Now, Raft, RaftEvent, Write,
+    Apply, Codec, EntryKind, Input, LogId, MemberId, Message, Now, Raft, RaftEvent, State, Write,
 };
 
+use self::batching::ProposalBatch;
 use self::leader_timers::LeaderTimers;
+use self::member_file_timer::MemberFileTimer;
+use self::pause_detector::PauseDetector;
 use crate::addresses::AddressBook;
 use crate::backlog::Backlog;
 use crate::config::EngineConfig;
-use crate::error::Rejected;
+use crate::corruption::Corruption;
+use crate::error::{Rejected, StopReason, Unavailable};
 use crate::health::Health;
 use crate::inputs::{EngineInput, TransferRequest};
-use crate::is_due;
 use crate::log_writer::LogWork;
 use crate::machine::applier::{Applied, ApplyWork, Batch, entries_in_range};
 use crate::machine::cluster_clock::ClusterClock;
 use crate::machine::digests::DigestCommand;
-use crate::outputs::{EngineOutputs, reason_to_stop};
+use crate::outputs::EngineOutputs;
 use crate::raw::RawStateMachine;
 use crate::requests::changes::Changes;
 use crate::requests::deadlines::Deadlines;
 use crate::requests::leader_queries::LeaderQueries;
 use crate::requests::numbers::NumberGenerator;
-use crate::requests::proposals::Proposals;
+use crate::requests::proposals::{Proposals, Submission};
 use crate::requests::reads::Reads;
 use crate::snapshots::compaction::Compaction;
 use crate::snapshots::files::FileWork;
 use crate::snapshots::snapshot_sender::SnapshotSender;
 use crate::telemetry::collector::EventCollector;
+use crate::{after, is_due};
 
 /// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
 /// documentation for how to drive it.
 pub struct Engine<M: RawStateMachine> {
-    raft: Raft,
+    pub(crate) raft: Raft,
     clock: ClusterClock,
     config: EngineConfig,
+    events: EventCollector,
+    batch: ProposalBatch<EngineInput<M>>,
+    pause_detector: PauseDetector,
+    /// The monotonic time of the last step.
+    stepped_at: u64,
 
     // Pending requests and their deadlines.
     proposals: Proposals<M::Response>,
@@ -82,14 +97,85 @@ pub struct Engine<M: RawStateMachine> {
     peer_warnings: BTreeMap<String, u64>,
     compaction: Compaction,
     snapshot_sender: SnapshotSender,
-    events: EventCollector,
+    /// The time at which an incoming snapshot is considered abandoned, unless a chunk arrives.
+    snapshot_abandoned_at: Option<u64>,
+
+    /// Set if repairs are enabled.
+    member_file: Option<MemberFileTimer>,
+    /// The corruption whose repair waits until the other members form a majority.
+    unreadable: Option<Corruption>,
+    /// The reason of a requested stop, and the deadline of its leadership transfer.
+    stopping: Option<(StopReason, u64)>,
     outputs: EngineOutputs<M>,
 }
 
 impl<M: RawStateMachine> Engine<M> {
-    /// Processes one input. Passing several inputs before [taking the outputs](Self::take_outputs)
-    /// batches their work.
-    pub fn step(&mut self, now: Now, input: EngineInput<M>) {
+    /// Processes the inputs, and returns the resulting work. A busy leader holds proposals back for
+    /// its next batch.
+    pub fn step(
+        &mut self,
+        now: Now,
+        inputs: impl IntoIterator<Item = EngineInput<M>>,
+    ) -> EngineOutputs<M> {
+        self.stepped_at = now.monotonic;
+        for input in inputs {
+            if !input.is_urgent() {
+                self.batch.push(input);
+                continue;
+            }
+            if !input.may_overtake() {
+                self.submit_batch(now);
+            }
+            self.handle(now, input);
+        }
+        if self.raft.durable() >= self.raft.last().index {
+            self.batch.synced(now.monotonic);
+        }
+        if self.batch_deadline(now.monotonic).is_none() {
+            self.submit_batch(now);
+        }
+        // The timers fire last, because after a pause the inputs include the leader's heartbeats.
+        if !self.pause_detector.must_defer(now, &self.raft) {
+            self.wake(now);
+        }
+        self.take_outputs(now)
+    }
+
+    /// Returns the monotonic time at which [`step`](Self::step) must be called without an input.
+    pub fn deadline(&self) -> Option<u64> {
+        let deferred_until = self.pause_detector.deferred_until;
+        let batch = self
+            .batch_deadline(self.stepped_at)
+            .unwrap_or(self.stepped_at);
+        let deadlines = [
+            self.next_timer().map(|at| at.max(deferred_until)),
+            (!self.batch.is_empty()).then_some(batch),
+            self.snapshot_abandoned_at,
+            self.member_file
+                .as_ref()
+                .and_then(MemberFileTimer::deadline),
+            self.stopping.as_ref().map(|(_, deadline)| *deadline),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Returns the time until which only [urgent](EngineInput::is_urgent) inputs need a step.
+    pub fn batch_deadline(&self, now: u64) -> Option<u64> {
+        let raft = &self.raft;
+        let is_replicating = raft.state() == State::Leader && raft.committed() < raft.last().index;
+        self.batch.open_until(now).filter(|_| is_replicating)
+    }
+
+    fn submit_batch(&mut self, now: Now) {
+        let mut batch = mem::take(&mut self.batch);
+        batch
+            .take(now.monotonic)
+            .for_each(|proposal| self.handle(now, proposal));
+        self.batch = batch;
+    }
+
+    /// Processes one input without batching. The next [`step`](Self::step) returns its outputs.
+    pub fn handle(&mut self, now: Now, input: EngineInput<M>) {
         let now = self.clock.tick(now);
         match input {
             EngineInput::Propose(submission) => self.propose(now, submission),
@@ -103,6 +189,14 @@ impl<M: RawStateMachine> Engine<M> {
             EngineInput::ChunkStored(chunk) => self.chunk_stored(now, chunk),
             EngineInput::SnapshotRead(to, reading) => self.handle_snapshot_read(now, to, reading),
             EngineInput::Rejected(rejected) => self.rejected(rejected),
+            EngineInput::Initialize(_) => {}
+            EngineInput::Stop(reason) => self.begin_stop(now, reason),
+            EngineInput::Unreadable(corruption) => self.postpone_repair(corruption),
+            EngineInput::MembersRecorded(is_written) => {
+                if let Some(timer) = &mut self.member_file {
+                    timer.finished(now.monotonic, is_written);
+                }
+            }
             EngineInput::Raft(Input::Message(message)) => self.message(now, message),
             EngineInput::Raft(input) => {
                 if let Input::Unreachable(peer) = input {
@@ -115,10 +209,35 @@ impl<M: RawStateMachine> Engine<M> {
         }
     }
 
-    /// Fires the timers that are due at `now`, if any. Call it after passing all inputs that
-    /// arrived before that time.
-    pub fn wake(&mut self, now: Now) {
-        if !is_due(self.deadline(), now) {
+    fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
+        let timeout = submission.timeout.unwrap_or(self.config.timeout);
+        if self.apply_wait() > timeout {
+            let reject = move || submission.waiter.fail(Unavailable::Busy.into());
+            return self.outputs.ended.add(reject);
+        }
+        let deadlines = match submission.timeout {
+            Some(_) => &mut self.deadlines,
+            None => &mut self.default_deadlines,
+        };
+        deadlines.add(after(now, timeout), submission.waiter.wait().expirable());
+        let ended = &mut self.outputs.ended;
+        self.proposals.add(submission, ended);
+        self.proposals.send(now, &mut self.raft, ended);
+    }
+
+    /// Estimates how long a new proposal would wait for the local state machine.
+    fn apply_wait(&self) -> Duration {
+        // Entries that a received snapshot covers are never applied.
+        let applied = self.applied.index.max(self.raft.base().index);
+        // This replica's own proposals may not be in its log yet.
+        let last_own = self.applying + self.proposals.open() as u64;
+        self.backlog
+            .wait(applied, self.raft.last().index.max(last_own))
+    }
+
+    /// Fires the timers that are due at `now`, if any.
+    pub(crate) fn wake(&mut self, now: Now) {
+        if !is_due(self.next_timer(), now) {
             return;
         }
         let now = self.clock.tick(now);
@@ -130,9 +249,7 @@ impl<M: RawStateMachine> Engine<M> {
         self.compact(now);
     }
 
-    /// Returns the monotonic time at which [`wake`](Self::wake) should next be called, or
-    /// `None` if no timer is running.
-    pub fn deadline(&self) -> Option<u64> {
+    fn next_timer(&self) -> Option<u64> {
         let deadlines = [
             self.raft.deadline(),
             self.next_expiry(),
@@ -147,7 +264,7 @@ impl<M: RawStateMachine> Engine<M> {
     }
 
     /// Returns the work that results from the inputs so far.
-    pub fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
+    pub(crate) fn take_outputs(&mut self, now: Now) -> EngineOutputs<M> {
         let now = self.clock.tick(now);
         self.handle_leader_change(now);
         self.check_health(now);
@@ -163,6 +280,10 @@ impl<M: RawStateMachine> Engine<M> {
         // Check the deadlines last, so that a request whose outcome has just become known does not
         // time out.
         self.expire(now);
+        self.check_stop(now);
+        if let Some(timer) = &mut self.member_file {
+            self.outputs.record_members = timer.poll(now.monotonic, self.raft.membership().version);
+        }
         self.outputs.events = self.events.take(&self.raft);
         mem::take(&mut self.outputs)
     }
@@ -180,10 +301,10 @@ impl<M: RawStateMachine> Engine<M> {
     fn pass_on_outputs(&mut self, now: Now) {
         let raft = self.raft.outputs(now);
         self.outputs.messages.extend(raft.messages);
-        let files = raft.fetch.into_iter().map(FileWork::Fetch);
-        let chunks = raft.chunks.into_iter();
-        let chunks = chunks.map(|(from, chunk)| FileWork::Chunk(from, chunk));
-        self.outputs.files = files.chain(chunks).collect();
+        self.outputs
+            .files
+            .extend(raft.fetch.into_iter().map(FileWork::Fetch));
+        self.receive_snapshot(now, raft.chunks);
         self.send_snapshots(now, raft.snapshot_replies);
         raft.events
             .into_iter()
@@ -297,6 +418,8 @@ impl<M: RawStateMachine> Engine<M> {
         let time = match &message.body {
             Body::Ping(ping) => return self.handle_ping(now, &message, ping),
             Body::Pong(ping, found) => return self.handle_pong(now, &message, ping, found),
+            Body::Join(_) => return self.answer_join(now, message),
+            Body::JoinReply(_) => return,
             Body::AppendEntries(append) => Some(append.time),
             _ => None,
         };
@@ -324,7 +447,12 @@ impl<M: RawStateMachine> Engine<M> {
         if let RaftEvent::FollowerMatched(_) = event {
             self.schedule_digest_comparison(now);
         }
-        self.outputs.stop = self.outputs.stop.take().or(reason_to_stop(&event));
+        self.outputs.stop = self.outputs.stop.take().or(match event {
+            RaftEvent::Removed => Some(StopReason::Removed),
+            RaftEvent::ClusterLostEntries(at) => Some(StopReason::ClusterLostEntries { at }),
+            RaftEvent::Replaced => Some(StopReason::Replaced),
+            _ => None,
+        });
         self.events.inspect_event(event);
     }
 

@@ -56,14 +56,26 @@ impl<M: RawStateMachine> Engine<M> {
             compaction,
             snapshot_sender,
             events: EventCollector::new(raft.membership().version),
+            batch: ProposalBatch::default(),
+            pause_detector: PauseDetector::default(),
+            stepped_at: 0,
+            snapshot_abandoned_at: None,
+            member_file: None,
+            unreadable: None,
+            stopping: None,
             raft,
             outputs: EngineOutputs::default(),
         })
     }
 
     /// Enables periodic comparison of state digests.
-    pub fn compare_digests(&mut self) {
+    pub(crate) fn compare_digests(&mut self) {
         self.has_digests = true;
+    }
+
+    /// Keeps the member file up to date, and stops for a repair if old data is corrupt.
+    pub fn enable_repairs(&mut self) {
+        self.member_file = Some(MemberFileTimer::new());
     }
 
     /// Returns the Raft core.

@@ -1,8 +1,9 @@
 //! The engine's handling of saved, sent and received snapshots, and of log compaction.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use littleraft_core::message::{Body, InstallSnapshotReply, SnapshotOutcome};
+use littleraft_core::message::{Body, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use littleraft_core::{Input, MemberId, Now, SnapshotMeta};
 
 use super::Engine;
@@ -10,11 +11,15 @@ use crate::event::Event;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
 use crate::snapshots::compaction::ActiveFollower;
-use crate::snapshots::files::StoredChunk;
+use crate::snapshots::files::{FileWork, StoredChunk};
 use crate::snapshots::snapshot_sender::{SenderAction, SnapshotRead};
+use crate::{after, is_due};
 
 /// How long log entries are retained for a follower that makes no progress, in nanoseconds.
 const PROGRESS_TIMEOUT: u64 = 60_000_000_000;
+/// The time after which an incoming snapshot is considered abandoned if no chunk arrives. The
+/// sender's own timeout is shorter.
+const ABANDONED: Duration = Duration::from_secs(120);
 
 impl<M: RawStateMachine> Engine<M> {
     pub(super) fn snapshot_saved(&mut self, now: Now, base: Result<SnapshotMeta, Arc<str>>) {
@@ -39,6 +44,22 @@ impl<M: RawStateMachine> Engine<M> {
         });
         if let Some(index) = self.compaction.due(followers) {
             self.raft.step(now, Input::Compact(index));
+        }
+    }
+
+    /// Passes the received chunks to the file worker, and pauses a snapshot whose sender is silent.
+    pub(super) fn receive_snapshot(
+        &mut self,
+        now: Now,
+        chunks: Vec<(MemberId, Box<InstallSnapshot>)>,
+    ) {
+        for (from, chunk) in chunks {
+            self.outputs.files.push(FileWork::Chunk(from, chunk));
+            self.snapshot_abandoned_at = Some(after(now, ABANDONED));
+        }
+        if is_due(self.snapshot_abandoned_at, now) {
+            self.outputs.files.push(FileWork::PauseSnapshot);
+            self.snapshot_abandoned_at = None;
         }
     }
 

@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{Change, Input, Now, Rejection, State};
+use littleraft_core::{Input, Now, Rejection, State};
 
 use super::Engine;
 use crate::after;
@@ -13,40 +13,12 @@ use crate::inputs::TransferRequest;
 use crate::pending::{Responder, Wait};
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
-use crate::requests::completions::Completions;
 use crate::requests::reads::ReadTask;
-use crate::requests::submission::Submission;
 
 /// The number of election timeouts that a failover with one split vote can take.
 const FAILOVER_TIMEOUTS: u32 = 5;
 
 impl<M: RawStateMachine> Engine<M> {
-    pub(super) fn propose(&mut self, now: Now, submission: Submission<M::Response>) {
-        let timeout = submission.timeout.unwrap_or(self.config.timeout);
-        if self.apply_wait() > timeout {
-            let reject = move || submission.waiter.fail(Unavailable::Busy.into());
-            return self.outputs.ended.add(reject);
-        }
-        let deadlines = match submission.timeout {
-            Some(_) => &mut self.deadlines,
-            None => &mut self.default_deadlines,
-        };
-        deadlines.add(after(now, timeout), submission.waiter.wait().expirable());
-        let ended = &mut self.outputs.ended;
-        self.proposals.add(submission, ended);
-        self.proposals.send(now, &mut self.raft, ended);
-    }
-
-    /// Estimates how long a new proposal would wait for the local state machine.
-    fn apply_wait(&self) -> Duration {
-        // Entries that a received snapshot covers are never applied.
-        let applied = self.applied.index.max(self.raft.base().index);
-        // This replica's own proposals may not be in its log yet.
-        let last_own = self.applying + self.proposals.open() as u64;
-        self.backlog
-            .wait(applied, self.raft.last().index.max(last_own))
-    }
-
     pub(super) fn proposal_rejected(&mut self, now: Now, number: u64, rejection: Rejection) {
         if rejection == Rejection::PrefixInUse {
             self.numbers.change_prefix(number);
@@ -116,15 +88,6 @@ impl<M: RawStateMachine> Engine<M> {
         self.deadlines
             .add(after(now, request.timeout), request.answer.expirable());
         self.changes.add(now, request);
-    }
-
-    /// Starts a membership change for a joining replica, which repeats its request until it is in.
-    ///
-    /// # Errors
-    ///
-    /// See [`Raft::change_membership`](littleraft_core::Raft::change_membership).
-    pub fn admit(&mut self, now: Now, change: Change) -> Result<(), Rejection> {
-        self.raft.change_membership(self.clock.tick(now), change)
     }
 
     /// Starts a leadership transfer. It times out after two election timeouts: one for the target
@@ -210,18 +173,5 @@ impl<M: RawStateMachine> Engine<M> {
             self.transfers
                 .retain(|(transfer, _)| !transfer.answer.is_over());
         }
-    }
-
-    /// Stops the engine, and returns the completions of all pending requests. A request that may
-    /// still take effect fails with an unknown outcome.
-    pub fn stop(&mut self, cause: Unavailable, is_removed: bool) -> Completions {
-        let mut ended = mem::take(&mut self.outputs.ended);
-        self.proposals.stop(&cause.clone().into(), &mut ended);
-        self.reads.stop(&cause.clone().into(), &mut ended);
-        self.queries.stop(&cause.clone().into(), &mut ended);
-        self.changes
-            .stop(&self.raft, is_removed, &cause.into(), &mut ended);
-        self.snapshot_sender.stop();
-        ended
     }
 }

@@ -7,8 +7,8 @@
 //!    same replica id. It has no vote, and its requests wait (`requests.rs`).
 //! 2. It repeats a *join request* to every address that it knows (`joiner.rs`).
 //! 3. A member forwards the request to its leader, which adds the directory as a learner
-//!    (`admission.rs`). If no initial member has a cluster, the *founder* creates one that lists
-//!    all their directories instead (`bootstrap.rs`).
+//!    (`engine/admission.rs`). If no initial member has a cluster, the *founder* creates one that
+//!    lists all their directories instead (`bootstrap.rs`).
 //! 4. Once a committed membership lists the directory, any member replies with it. The replica
 //!    moves any corrupt data aside, stores the cluster id, and starts its engine.
 //!
@@ -18,7 +18,6 @@
 //! once it has caught up. If its replica id belongs to a lost directory, it takes that one's place
 //! (`core/src/replacement.rs`).
 
-pub mod admission;
 mod bootstrap;
 mod joiner;
 mod requests;

@@ -8,4 +8,3 @@ pub(crate) mod numbers;
 pub(crate) mod outcome;
 pub(crate) mod proposals;
 pub(crate) mod reads;
-pub(crate) mod submission;

@@ -162,7 +162,7 @@ impl<M: RawStateMachine + Clone + Default> Cluster<M> {
             self.enter(node, &committed);
         } else if !engine.raft().membership().contains(id) {
             // A rejected claim is repeated at the next tick.
-            _ = engine.admit(now, Change::Claim(id));
+            _ = engine.raft.change_membership(now, Change::Claim(id));
         }
     }
 

@@ -52,7 +52,7 @@ fn message_for_the_lost_directory_is_dropped_without_a_warning() {
             to,
             ..heartbeat()
         };
-        engine.step(START, EngineInput::message(message.into()));
+        engine.handle(START, EngineInput::message(message.into()));
         assert_eq!((engine.raft().leader(), engine.raft().term()), (None, 0));
         let mut events = engine.take_outputs(START).events.into_iter();
         events.any(|event| {

@@ -162,7 +162,7 @@ fn uncommitted_proposal_times_out_as_unknown() {
         (EntryKind::Session, Waiter::Session(session)),
     ] {
         let proposal = Submission::new(kind, bytes::Bytes::new(), waiter);
-        engine.step(now, EngineInput::Propose(proposal));
+        engine.handle(now, EngineInput::Propose(proposal));
     }
     engine.take_outputs(now).ended.wake_all();
     assert!(!applied.is_ready() && !registered.is_ready());
@@ -201,13 +201,13 @@ fn new_leader_continues_the_cluster_time() {
     if let Body::AppendEntries(append) = &mut received.body {
         append.time = 100 * HOUR;
     }
-    engine.step(at(START.monotonic), EngineInput::message(received.into()));
+    engine.handle(at(START.monotonic), EngineInput::message(received.into()));
 
     let now = at(engine.deadline().unwrap());
     lead(&mut engine, now);
     let (answer, _pending) = Responder::new();
     let proposal = Submission::command(bytes::Bytes::new(), answer);
-    engine.step(now, EngineInput::Propose(proposal));
+    engine.handle(now, EngineInput::Propose(proposal));
     let write = engine
         .take_outputs(now)
         .write
@@ -235,9 +235,9 @@ fn read() -> (Box<dyn ReadTask<Nothing>>, Pending<u64, ReadError>) {
 #[test]
 fn read_is_served_after_a_slow_read_index() {
     let mut engine = engine(Duration::from_secs(60));
-    engine.step(START, EngineInput::message(heartbeat().into()));
+    engine.handle(START, EngineInput::message(heartbeat().into()));
     let (task, pending) = read();
-    engine.step(START, EngineInput::Read(task));
+    engine.handle(START, EngineInput::Read(task));
     let sent = engine.take_outputs(START).messages;
     let number = sent.iter().find_map(|message| match message.body {
         Body::ReadIndex(number) => Some(number),
@@ -255,7 +255,7 @@ fn read_is_served_after_a_slow_read_index() {
         body: Body::ReadIndexReply { number, index: 0 },
         ..heartbeat()
     };
-    engine.step(late, EngineInput::message(reply.into()));
+    engine.handle(late, EngineInput::message(reply.into()));
     let mut apply = engine.take_outputs(late).apply.into_iter();
     assert!(!pending.is_ready());
     assert!(apply.any(|work| matches!(work, ApplyWork::Read(_))));
@@ -265,7 +265,7 @@ fn read_is_served_after_a_slow_read_index() {
 fn reads_beyond_the_limit_are_rejected() {
     let mut engine = engine(Duration::from_secs(60));
     let [first, second] = [read(), read()].map(|(task, pending)| {
-        engine.step(START, EngineInput::Read(task));
+        engine.handle(START, EngineInput::Read(task));
         pending
     });
     engine.take_outputs(START).ended.wake_all();
@@ -281,7 +281,7 @@ fn reads_beyond_the_limit_are_rejected() {
 fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let ask = |engine: &mut Engine<Nothing>, now: Now| {
         let (answer, pending) = Responder::new();
-        engine.step(now, EngineInput::Query(vec![0; 3_000].into(), answer));
+        engine.handle(now, EngineInput::Query(vec![0; 3_000].into(), answer));
         engine.take_outputs(now).ended.wake_all();
         pending
     };
@@ -318,7 +318,7 @@ fn log_begins_after(engine: &mut Engine<Nothing>, now: Now, index: u64) -> Optio
         membership: engine.raft().membership().clone(),
         ..SnapshotMeta::default()
     };
-    engine.step(now, EngineInput::SnapshotSaved(Ok(base)));
+    engine.handle(now, EngineInput::SnapshotSaved(Ok(base)));
     let base = engine.take_outputs(now).write?.write.base?;
     Some(base.position.index)
 }
@@ -340,7 +340,7 @@ fn returning_member_triggers_a_digest_comparison() {
         index: 1,
         ..Applied::default()
     };
-    engine.step(now, EngineInput::Applied(applied));
+    engine.handle(now, EngineInput::Applied(applied));
     let now = seconds_after(now, 1);
     engine.wake(now);
     let write = engine
@@ -432,7 +432,7 @@ fn reply_from_2(engine: &mut Engine<Nothing>, now: Now, outcome: AppendOutcome) 
         is_slow: false,
         outcome,
     });
-    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+    engine.handle(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
 /// Sends the next snapshot message to replica 2. The number of bytes that replica 2 has stored
@@ -453,7 +453,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         }),
         _ => SnapshotRead::Chunk(label.chunk(before, bytes::Bytes::new(), false).into()),
     };
-    engine.step(now, EngineInput::SnapshotRead(heartbeat().from, reading));
+    engine.handle(now, EngineInput::SnapshotRead(heartbeat().from, reading));
     let sent = engine.take_outputs(now).messages;
     let number = sent.iter().find_map(|message| match &message.body {
         Body::InstallSnapshot(chunk) => Some(chunk.number),
@@ -463,7 +463,7 @@ fn stored_by_2(engine: &mut Engine<Nothing>, now: Now, before: u64, bytes: u64) 
         number: number.expect("snapshot message should be sent"),
         outcome: SnapshotOutcome::Stored(bytes),
     });
-    engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+    engine.handle(now, EngineInput::message(from_2(engine, reply).into()));
 }
 
 /// Elects the engine with the vote of replica 2.
@@ -481,12 +481,12 @@ fn lead(engine: &mut Engine<Nothing>, now: Now) {
                     granted,
                     sent: 0,
                 });
-                engine.step(now, EngineInput::message(from_2(engine, reply).into()));
+                engine.handle(now, EngineInput::message(from_2(engine, reply).into()));
             }
         }
         if let Some(write) = outputs.write {
             let flushed = Input::Synced(write.write.number);
-            engine.step(now, EngineInput::Raft(flushed));
+            engine.handle(now, EngineInput::Raft(flushed));
         }
     }
     engine.take_outputs(now);

@@ -32,7 +32,6 @@ pub(super) struct Node<M: RawStateMachine> {
     pub(super) works: VecDeque<ApplyWork<M>>,
     /// The time spent on the current slice of work.
     spent: Duration,
-    scheduler: Scheduler<M>,
     log: LogWriter,
     writes: Vec<LogWork>,
     files: FileWorker,
@@ -84,7 +83,6 @@ impl<M: RawStateMachine + Clone> Node<M> {
             inbox: Vec::new(),
             works: VecDeque::new(),
             spent: Duration::ZERO,
-            scheduler: Scheduler::default(),
             log: workers.log,
             writes: Vec::new(),
             files: workers.files,
@@ -127,9 +125,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
             return Vec::new();
         }
         self.read_chunks();
-        self.scheduler
-            .step(&mut self.engine, now, self.inbox.drain(..));
-        let mut outputs = self.engine.take_outputs(now);
+        let mut outputs = self.engine.step(now, self.inbox.drain(..));
         self.writes.extend(outputs.write);
         if !self.writes.is_empty() && !self.is_log_blocked {
             let outcome = self.log.run(self.writes.drain(..)).unwrap();
@@ -138,7 +134,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
             self.appends += 1;
         }
         for work in outputs.files {
-            self.inbox.push(self.files.run(work));
+            self.inbox.extend(self.files.run(work));
         }
         self.works.extend(outputs.apply);
         self.events.extend(outputs.events);

@@ -125,7 +125,7 @@ impl Follower {
         while !inputs.is_empty() || crate::is_due(self.engine.deadline(), self.now) {
             inputs
                 .drain(..)
-                .for_each(|input| self.engine.step(self.now, input));
+                .for_each(|input| self.engine.handle(self.now, input));
             self.engine.wake(self.now);
             let outputs = self.engine.take_outputs(self.now);
             for message in outputs.messages {

@@ -9,14 +9,14 @@ fn raised_election_timeout_at_most_doubles_default_deadlines() {
         let (answer, pending) = Responder::new();
         let mut submission = Submission::command(bytes::Bytes::new(), answer);
         submission.timeout = timeout;
-        engine.step(START, EngineInput::Propose(submission));
+        engine.handle(START, EngineInput::Propose(submission));
         pending
     });
     let mut message = heartbeat();
     if let Body::AppendEntries(append) = &mut message.body {
         append.stamp.estimate = 9_000_000_000;
     }
-    engine.step(START, EngineInput::message(message.into()));
+    engine.handle(START, EngineInput::message(message.into()));
     for (seconds, have_expired) in [(4, [false, false]), (9, [true, false]), (10, [true, true])] {
         engine
             .take_outputs(seconds_after(START, seconds))

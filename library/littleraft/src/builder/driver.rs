@@ -82,7 +82,7 @@ impl<M: RawStateMachine> Driver<M> {
 
     fn start_locally(&mut self) -> Result<(), StartError> {
         let has_check = self.host.settings.bootstrap_check.is_some();
-        while self.node.running().is_none() && self.log_at.is_none() {
+        while self.node.engine().is_none() && self.log_at.is_none() {
             // The application's check may block.
             if has_check && self.node.deadline().is_some() {
                 break;
@@ -96,7 +96,11 @@ impl<M: RawStateMachine> Driver<M> {
     fn run(mut self) {
         let runtime = self.host.runtime.clone();
         let error = loop {
-            match catch_unwind(AssertUnwindSafe(|| self.step())) {
+            let advance = || {
+                self.run_engine();
+                self.step()
+            };
+            match catch_unwind(AssertUnwindSafe(advance)) {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => break error,
                 Err(panic) => break StartError::Stopped(panicked(&*panic)),
@@ -114,14 +118,18 @@ impl<M: RawStateMachine> Driver<M> {
             .set(if is_removed { Ok(()) } else { Err(error) });
     }
 
-    /// Runs the engine if there is one, and otherwise takes a step toward the next one.
-    fn step(&mut self) -> Result<(), StartError> {
+    /// Runs the engine until it stops, if one has started.
+    fn run_engine(&mut self) {
         if let Some(background) = self.host.background.take() {
             self.host.runtime.run_engine(&mut self.node, background);
             if self.node.corruption().is_some() {
                 self.host.before_repair();
             }
         }
+    }
+
+    /// Takes a step toward the next engine.
+    fn step(&mut self) -> Result<(), StartError> {
         let inputs = self.host.runtime.wait_while_joining(&self.node);
         // A joining node takes the inputs in any case, so that it fails the requests among them.
         if inputs.is_empty() {

@@ -1,13 +1,13 @@
 //! Replicas that start before their cluster is known.
 
 use littleraft_core::ReplicaId;
+use littleraft_engine::EngineInput;
 use littleraft_engine::error::StartError;
 use littleraft_engine::join::Mode;
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::{Kind, RawStateMachine};
 
 use super::Builder;
-use crate::lifecycle::NodeInput;
 use crate::members::to_members;
 use crate::replica::Replica;
 
@@ -71,7 +71,7 @@ impl<M: RawStateMachine> Replica<M> {
             responder.send(Err(error));
             return pending;
         }
-        self.runtime().push(NodeInput::Initialize(members));
+        self.runtime().push(EngineInput::Initialize(members));
         self.started()
     }
 }

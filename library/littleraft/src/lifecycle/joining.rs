@@ -10,7 +10,6 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::{Corruption, EngineInput, OpenLog, has_unreplicated_data, persisted_meta};
 use littleraft_wal::CorruptDirectory;
 
-use super::input::NodeInput;
 use super::{Host, Node, State, Step, unix_time};
 use crate::repair::{MemberFile, RepairError, Repairer};
 
@@ -119,7 +118,7 @@ impl<M: RawStateMachine> Node<M> {
     pub(super) fn join(
         &mut self,
         mut joining: Box<(Joiner, Local<M>)>,
-        inputs: impl Iterator<Item = NodeInput<M>>,
+        inputs: impl Iterator<Item = EngineInput<M>>,
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
         let (joiner, now) = (&mut joining.0, host.now().monotonic);
@@ -136,21 +135,19 @@ impl<M: RawStateMachine> Node<M> {
         }
     }
 
-    fn handle(&mut self, joiner: &mut Joiner, now: u64, input: NodeInput<M>) {
+    fn handle(&mut self, joiner: &mut Joiner, now: u64, input: EngineInput<M>) {
         match input {
-            NodeInput::Engine(EngineInput::Raft(Input::Message(message))) => {
+            EngineInput::Raft(Input::Message(message)) => {
                 if let Body::JoinReply(_) = message.body {
                     self.status.emit(&Event::Reconnected(message.from.replica));
                 }
                 joiner.handle(now, *message);
             }
-            NodeInput::Engine(EngineInput::Rejected(rejected)) => {
-                self.status.set_rejected(rejected)
-            }
-            NodeInput::Engine(input) if input.is_request() => {
+            EngineInput::Rejected(rejected) => self.status.set_rejected(rejected),
+            input if input.is_request() => {
                 self.requests.add(now, self.settings.timeout, input);
             }
-            NodeInput::Initialize(members) => joiner.initialize(members),
+            EngineInput::Initialize(members) => joiner.initialize(members),
             _ => {}
         }
     }

@@ -9,15 +9,12 @@
 //!
 //! The old data is moved aside on the way back to `Opening`.
 //!
-//! A driver calls [`Node::step`] until an engine has started, and then passes inputs to
-//! [`Running`]. When that engine must stop, the driver calls [`Node::stop_engine`], waits for the
-//! workers, and continues to step, in case a repair follows. The drivers are the Raft thread and
-//! the simulator. `joining.rs` contains the steps without a cluster.
+//! A driver calls [`Node::step`] until an engine has started, and then steps that engine. When it
+//! must stop, the driver calls [`Node::stop_engine`], waits for the workers, and continues to step
+//! the node, in case a repair follows. The drivers are the Raft thread and the simulator.
+//! `joining.rs` contains the steps without a cluster.
 
-mod input;
-mod jobs;
 mod joining;
-mod running;
 #[cfg(test)]
 mod tests;
 
@@ -31,12 +28,9 @@ use littleraft_engine::event::Event;
 use littleraft_engine::join::{Admission, Joiner, Requests, Settings};
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
-use littleraft_engine::{Corruption, Engine, OpenLog, StartingReplica, Workers};
+use littleraft_engine::{Corruption, Engine, EngineInput, OpenLog, StartingReplica, Workers};
 
-pub use self::input::NodeInput;
-pub use self::jobs::Job;
 use self::joining::{Local, PendingRepair};
-pub use self::running::Running;
 use crate::repair::{MemberFile, MemberFileWriter, RepairError, Repairer};
 use crate::status::shared::SharedStatus;
 use crate::storage::staging::staged;
@@ -88,7 +82,7 @@ enum State<M: RawStateMachine> {
     /// admission after the old data was moved aside.
     Opening(Option<M>, Option<Admission>),
     Joining(Box<(Joiner, Local<M>)>),
-    Running(Box<Running<M>>),
+    Running(Box<Engine<M>>),
     /// The corrupt directory is read next.
     Corrupt(PendingRepair),
     Stopped,
@@ -135,7 +129,7 @@ impl<M: RawStateMachine> Node<M> {
     pub fn step(
         &mut self,
         host: &mut impl Host<M>,
-        inputs: impl IntoIterator<Item = NodeInput<M>>,
+        inputs: impl IntoIterator<Item = EngineInput<M>>,
     ) -> Step {
         let mut inputs = inputs.into_iter();
         let step = match mem::replace(&mut self.state, State::Stopped) {
@@ -163,18 +157,18 @@ impl<M: RawStateMachine> Node<M> {
         }
     }
 
-    /// Returns the running state, if the node is in it.
-    pub fn running(&self) -> Option<&Running<M>> {
+    /// Returns the engine, if it is running.
+    pub fn engine(&self) -> Option<&Engine<M>> {
         match &self.state {
-            State::Running(running) => Some(running),
+            State::Running(engine) => Some(engine),
             _ => None,
         }
     }
 
-    /// Returns the running state, if the node is in it.
-    pub fn running_mut(&mut self) -> Option<&mut Running<M>> {
+    /// Returns the engine, if it is running.
+    pub fn engine_mut(&mut self) -> Option<&mut Engine<M>> {
         match &mut self.state {
-            State::Running(running) => Some(running),
+            State::Running(engine) => Some(engine),
             _ => None,
         }
     }
@@ -187,8 +181,11 @@ impl<M: RawStateMachine> Node<M> {
         {
             self.begin_repair(found, None, None);
         }
-        if let State::Running(running) = state {
-            running.stop();
+        if let State::Running(mut engine) = state {
+            let is_removed = self.stop_reason() == StopReason::Removed;
+            engine
+                .stop(self.status.unavailable(), is_removed)
+                .wake_all();
         }
     }
 
@@ -305,6 +302,7 @@ impl<M: RawStateMachine> Node<M> {
         // The file must exist before the replica can lose anything that matters.
         if let Some(writer) = &mut member_file {
             writer.record(status, unix_time(host));
+            engine.enable_repairs();
         }
         if settings
             .token_hash()
@@ -321,9 +319,8 @@ impl<M: RawStateMachine> Node<M> {
         let now = host.now();
         self.requests
             .take(now.monotonic)
-            .for_each(|request| engine.step(now, request));
-        let running = Running::new(engine, status.clone(), self.repairer.is_some());
-        self.state = State::Running(Box::new(running));
+            .for_each(|request| engine.handle(now, request));
+        self.state = State::Running(Box::new(engine));
         self.has_tried_repair = false;
         self.has_tried_locally = false;
         Ok(())

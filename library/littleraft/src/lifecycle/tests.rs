@@ -20,7 +20,7 @@ use littleraft_engine::raw::{InMemory, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{Context, Engine, EngineInput, StartingReplica, Workers};
 
-use crate::lifecycle::{Host, Node, NodeInput, Step};
+use crate::lifecycle::{Host, Node, Step};
 use crate::repair::MemberFileWriter;
 use crate::status::shared::SharedStatus;
 
@@ -261,28 +261,28 @@ fn run(values: &mut Values) -> Option<State> {
         Node::new(settings, None, status.into()),
         TestHost::default(),
     );
-    let mut inputs: Vec<NodeInput<Nothing>> = Vec::new();
+    let mut inputs: Vec<EngineInput<Nothing>> = Vec::new();
     node.step(&mut host, []);
     for _ in 0..80 {
         host.now.monotonic += values.pick([0, SECOND / 20, SECOND / 2]);
-        inputs.push(EngineInput::message(values.message().into()).into());
-        let Some(running) = node.running_mut() else {
+        inputs.push(EngineInput::message(values.message().into()));
+        let Some(engine) = node.engine_mut() else {
             if let Step::Failed(_) = node.step(&mut host, inputs.drain(..)) {
                 return None;
             }
             continue;
         };
-        let outputs = running.step(host.now, inputs.drain(..));
-        running.engine.raft().check_invariants();
+        let outputs = engine.step(host.now, inputs.drain(..));
+        engine.raft().check_invariants();
         if outputs.stop.is_some() {
             break;
         }
         if let Some(write) = outputs.write {
             let outcome = host.workers.as_mut()?.log.run([write]).unwrap();
-            outcome.for_each_input(|input| inputs.push(EngineInput::Raft(input).into()));
+            outcome.for_each_input(|input| inputs.push(EngineInput::Raft(input)));
         }
     }
-    Some(node.running()?.engine.raft().state())
+    Some(node.engine()?.raft().state())
 }
 
 #[test]

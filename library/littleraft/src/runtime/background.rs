@@ -4,101 +4,60 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Corruption, FileWork, FileWorker};
+use littleraft_engine::{EngineInput, FileWork, FileWorker};
 
 use super::stop::lock;
 use super::{Runtime, SharedCluster};
 use crate::clock;
-use crate::job_queue::{self, JobQueue};
-use crate::lifecycle::{Job, NodeInput};
+use crate::job_queue::{Job, JobQueue};
 use crate::repair::MemberFileWriter;
 
 /// The background work of one engine. Dropping it waits for the queued file operations.
 pub(crate) struct Background<M: RawStateMachine> {
-    runtime: Arc<Runtime<M>>,
+    pub(super) runtime: Arc<Runtime<M>>,
     pub(super) cluster: SharedCluster,
-    state: Arc<State>,
-    files: Arc<JobQueue>,
-}
-
-struct State {
-    files: Mutex<FileWorker>,
-    member_file: Option<Mutex<MemberFileWriter>>,
+    pub(super) files: Arc<Mutex<FileWorker>>,
+    pub(super) file_jobs: Arc<JobQueue>,
+    pub(super) member_file: Option<Arc<Mutex<MemberFileWriter>>>,
 }
 
 impl<M: RawStateMachine> Background<M> {
-    pub(super) fn new(
-        runtime: &Arc<Runtime<M>>,
-        cluster: SharedCluster,
-        files: FileWorker,
-        member_file: Option<MemberFileWriter>,
-    ) -> Self {
-        let state = State {
-            files: Mutex::new(files),
-            member_file: member_file.map(Mutex::new),
-        };
-        Self {
-            runtime: runtime.clone(),
-            cluster,
-            state: Arc::new(state),
-            files: JobQueue::new("raft-files"),
-        }
-    }
-
     /// Reads old entries for a lagging follower, or stores chunks of an incoming snapshot.
     pub(super) fn run_file_work(&self, works: Vec<FileWork>) {
-        self.files.push(works.into_iter().map(|work| {
-            self.guarded(|runtime, state| {
-                let mut files = lock(&state.files);
+        self.file_jobs.push(works.into_iter().map(|work| -> Job {
+            let (runtime, files) = (self.runtime.clone(), self.files.clone());
+            Box::new(move || {
                 if !runtime.cancellation.is_cancelled() {
-                    runtime.push(files.run(work));
-                }
-                if let Some(text) = files.corruption.take() {
-                    runtime.push(NodeInput::Unreadable(Corruption::Log(text.to_string())));
+                    runtime.guard(|| {
+                        let inputs = lock(&files).run(work);
+                        inputs.into_iter().for_each(|input| runtime.push(input));
+                    });
                 }
             })
         }));
     }
 
-    /// Runs a job on its own thread, so that a slow disk delays nothing else.
-    pub(super) fn start(&self, job: Job) {
-        let state = self.state.clone();
+    /// Writes the member file on its own thread, so that a slow disk delays nothing else.
+    pub(super) fn record_members(&self) {
+        let Some(writer) = self.member_file.clone() else {
+            return;
+        };
         let started = self.runtime.spawn("raft-job", move |runtime| {
-            runtime.push(NodeInput::Finished(job, state.run(job, runtime)));
+            let now = Duration::from_nanos(clock::now().wall);
+            let is_written = lock(&writer).record(&runtime.status, now);
+            runtime.push(EngineInput::MembersRecorded(is_written));
             Ok(())
         });
         if let Err(error) = started {
-            self.runtime
-                .warn(format!("cannot start a thread for {job:?}: {error}"));
-            self.runtime.push(NodeInput::Finished(job, false));
-        }
-    }
-
-    fn guarded(&self, body: impl FnOnce(&Runtime<M>, &State) + Send + 'static) -> job_queue::Job {
-        let (runtime, state) = (self.runtime.clone(), self.state.clone());
-        Box::new(move || runtime.guard(|| body(&runtime, &state)))
-    }
-}
-
-impl State {
-    /// Runs a job, and returns whether its work is complete.
-    fn run<M: RawStateMachine>(&self, job: Job, runtime: &Runtime<M>) -> bool {
-        let status = &runtime.status;
-        match (job, &self.member_file) {
-            (Job::RecordMembers, Some(writer)) => {
-                lock(writer).record(status, Duration::from_nanos(clock::now().wall))
-            }
-            (Job::RecordMembers, None) => true,
-            (Job::PauseSnapshot, _) => {
-                lock(&self.files).pause_snapshot();
-                true
-            }
+            let text = format!("cannot start a thread for the member file: {error}");
+            self.runtime.warn(text);
+            self.runtime.push(EngineInput::MembersRecorded(false));
         }
     }
 }
 
 impl<M: RawStateMachine> Drop for Background<M> {
     fn drop(&mut self) {
-        self.files.finish();
+        self.file_jobs.finish();
     }
 }

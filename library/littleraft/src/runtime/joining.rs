@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use littleraft_engine::ApplyWork;
 use littleraft_engine::error::JoinError;
 use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::{ApplyWork, EngineInput};
 
 use super::Runtime;
 use super::stop::lock;
 use crate::clock;
-use crate::lifecycle::{Node, NodeInput};
+use crate::lifecycle::Node;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Waits for the inputs of the node's next step, if it is joining. Also serves stale reads.
-    pub(crate) fn wait_while_joining(&self, node: &Node<M>) -> VecDeque<NodeInput<M>> {
+    pub(crate) fn wait_while_joining(&self, node: &Node<M>) -> VecDeque<EngineInput<M>> {
         if node.corruption().is_some() {
             // The previous engine has closed the inbox.
             self.inbox.open();

@@ -38,21 +38,21 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use littleraft_core::MemberId;
-use littleraft_engine::error::{ReadError, StartError, StopReason, Unavailable};
+use littleraft_engine::error::{ReadError, StartError, StopReason};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{Applier, ApplyWork, EngineInput, LogWork, Workers};
 
-use crate::lifecycle::NodeInput;
 use crate::repair::MemberFileWriter;
 use crate::status::shared::SharedStatus;
 
 pub(crate) use self::background::Background;
 use self::pause::Blocked;
-use self::queue::{Limits, Queue, Rejected};
+use self::queue::{Limits, Queue};
 use self::stop::lock;
 pub(crate) use self::stop::panicked;
 use crate::cancel::Cancellation;
+use crate::job_queue::JobQueue;
 use crate::latch::Latch;
 use crate::transport::Cluster;
 
@@ -85,7 +85,7 @@ const EXTERNAL_LIMITS: Limits = Limits {
 /// new engine. It holds no reference to the storage, so that the storage can be reopened.
 pub(crate) struct Runtime<M: RawStateMachine> {
     settings: RuntimeSettings,
-    inbox: Queue<NodeInput<M>>,
+    inbox: Queue<EngineInput<M>>,
     log: Queue<LogWork>,
     apply: Queue<ApplyWork<M>>,
     blocked: Mutex<Blocked>,
@@ -156,41 +156,17 @@ impl<M: RawStateMachine> Runtime<M> {
             workers::apply(runtime, applier, &snapshots)
         })
         .inspect_err(|_| self.end_workers())?;
-        Ok(Background::new(self, cluster, files, member_file))
-    }
-
-    /// Queues an input from one of the replica's own threads.
-    pub(crate) fn push(&self, input: impl Into<NodeInput<M>>) {
-        self.inbox.push(input.into());
+        Ok(Background {
+            runtime: self.clone(),
+            cluster,
+            files: Arc::new(files.into()),
+            file_jobs: JobQueue::new("raft-files"),
+            member_file: member_file.map(|writer| Arc::new(writer.into())),
+        })
     }
 
     pub(crate) fn warn(&self, text: String) {
         self.status.observer.warn(text);
-    }
-
-    /// Queues a user's input for the algorithm, or rejects it if the inbox is full or the replica
-    /// has stopped.
-    pub(crate) fn input(&self, input: EngineInput<M>) {
-        let bytes = input.bytes();
-        if let Err((NodeInput::Engine(input), cause)) =
-            self.enqueue(&self.inbox, input.into(), bytes)
-        {
-            input.reject(cause);
-        }
-    }
-
-    /// Queues a user's work for the apply thread, or rejects it likewise.
-    pub(crate) fn apply_work(&self, work: ApplyWork<M>) {
-        if let Err((work, cause)) = self.enqueue(&self.apply, work, 0) {
-            work.discard(cause);
-        }
-    }
-
-    fn enqueue<T>(&self, queue: &Queue<T>, item: T, bytes: usize) -> Result<(), (T, Unavailable)> {
-        queue.offer(item, bytes).map_err(|rejected| match rejected {
-            Rejected::Full(item) => (item, Unavailable::Busy),
-            Rejected::Closed(item) => (item, self.status.unavailable()),
-        })
     }
 
     /// Runs `export` on the apply thread, between two batches.

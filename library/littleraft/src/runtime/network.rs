@@ -76,7 +76,7 @@ impl<M: RawStateMachine> Runtime<M> {
     /// messages, and the transport repeats its reports.
     fn offer(&self, input: EngineInput<M>, bytes: usize) {
         if !self.is_partitioned() {
-            let _ = self.inbox.offer(input.into(), bytes);
+            let _ = self.inbox.offer(input, bytes);
         }
     }
 

@@ -12,7 +12,6 @@ use littleraft_engine::raw::RawStateMachine;
 use littleraft_engine::{ChunkReader, ChunkWriter, Corruption, EngineInput, SnapshotRead, Source};
 
 use super::Runtime;
-use crate::lifecycle::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts reading a snapshot for a follower.
@@ -50,7 +49,7 @@ impl<M: RawStateMachine> Runtime<M> {
         ));
         self.push(EngineInput::SnapshotRead(to, SnapshotRead::Failed));
         if let Some(corruption) = Corruption::of_snapshot(error) {
-            self.push(NodeInput::Unreadable(corruption));
+            self.push(EngineInput::Unreadable(corruption));
         }
     }
 

@@ -16,17 +16,16 @@ use littleraft_engine::callback::read_only;
 use littleraft_engine::error::StopReason;
 use littleraft_engine::pending::{self, Pending};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, ApplyWork};
+use littleraft_engine::{Applier, ApplyWork, EngineInput};
 
 use super::Runtime;
-use crate::lifecycle::NodeInput;
 
 impl<M: RawStateMachine> Runtime<M> {
     /// Starts a graceful shutdown or interrupts the repair. Resolves once all resources are
     /// released.
     pub(crate) fn stop(&self) -> Pending<(), StopReason> {
         self.settings.stopping.cancel();
-        self.push(NodeInput::Stop(StopReason::Requested));
+        self.push(EngineInput::Stop(StopReason::Requested));
         self.stopped.wait()
     }
 
@@ -42,9 +41,7 @@ impl<M: RawStateMachine> Runtime<M> {
         self.inbox.close();
         self.guard(|| {
             for input in self.inbox.drain() {
-                if let NodeInput::Engine(input) = input {
-                    input.reject(self.status.unavailable());
-                }
+                input.reject(self.status.unavailable());
             }
         });
         self.guard(|| self.end_workers());
@@ -58,7 +55,7 @@ impl<M: RawStateMachine> Runtime<M> {
 
     /// Like [`fail`](Self::fail), but first waits for a leader to transfer leadership.
     pub(super) fn fail_after_transfer(&self, reason: StopReason) {
-        self.push(NodeInput::Stop(reason.clone()));
+        self.push(EngineInput::Stop(reason.clone()));
         self.cancellation.wait(Duration::MAX);
         self.fail(reason);
     }

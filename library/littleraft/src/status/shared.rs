@@ -231,11 +231,11 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes the algorithm's state and the latest rejection by a peer, and then evaluates the
-    /// waiters' conditions.
-    pub(crate) fn update<M: RawStateMachine>(&self, engine: &Engine<M>) {
+    /// Publishes the engine's state after a step, and reports the events of that step.
+    pub fn update<M: RawStateMachine>(&self, engine: &Engine<M>, events: &[Event]) {
         self.lock().publish(engine);
         self.evaluate_conditions();
+        events.iter().for_each(|event| self.emit(event));
     }
 
     /// Reports an event, unless it repeats a recent one.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use littleraft_core::{Member, Membership, ReplicaId, Role, State, Timing};
+use littleraft_core::{Member, Membership, ReplicaId, State, Timing};
 use littleraft_engine::error::{JoinError, Rejected, StopReason};
 use littleraft_engine::event::Repair;
 use serde::{Serialize, Serializer};
@@ -213,21 +213,11 @@ impl Status {
         }
     }
 
-    /// Returns whether this replica is the leader and another member is eligible to replace it.
-    pub(crate) fn has_successor(&self) -> bool {
-        let could_lead = self.members.iter().filter(|member| could_lead(member));
-        self.state == State::Leader && could_lead.count() > 1
-    }
-
     /// Returns whether the membership lists this replica as a witness.
     pub fn is_witness(&self) -> bool {
         let own = self.members.iter().find(|member| member.id == self.id);
         own.is_some_and(|member| member.witness)
     }
-}
-
-fn could_lead(member: &Member) -> bool {
-    member.role == Some(Role::Voter) && !member.witness
 }
 
 fn as_list<S: Serializer>(members: &[Member], out: S) -> Result<S::Ok, S::Error> {

@@ -12,8 +12,8 @@ const LEADER: u64 = 2;
 const NEXT_LEADER: u64 = 3;
 
 fn take(store: &mut FileWorker, from: u64, chunk: InstallSnapshot) -> SnapshotOutcome {
-    match store.run::<Witness>(FileWork::Chunk(MemberId::new(from, from), chunk.into())) {
-        EngineInput::ChunkStored(stored) => stored.reply.outcome,
+    match &store.run::<Witness>(FileWork::Chunk(MemberId::new(from, from), chunk.into()))[..] {
+        [EngineInput::ChunkStored(stored)] => stored.reply.outcome,
         _ => panic!("expected the chunk to be stored"),
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use littleraft::Context;
 use littleraft::error::{StopReason, Unavailable};
-use littleraft::internal::{NodeInput, SharedStatus};
+use littleraft::internal::SharedStatus;
 use littleraft::membership::Membership;
 use littleraft::raw::{Bytes, Encoding, RawStateMachine};
 use littleraft::transport::Message;
@@ -62,16 +62,12 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         }
     }
 
-    pub(super) fn pause_snapshot(&mut self) {
-        each!(self, replica => replica.files.pause_snapshot());
-    }
-
     pub(super) fn destination(&self, message: &Message) -> Option<Cow<'_, str>> {
-        each!(self, replica => replica.running().engine.destination(message))
+        each!(self, replica => replica.engine().destination(message))
     }
 
     pub(super) fn stop_notices(&self) -> Vec<Message> {
-        each!(self, replica => replica.running().engine.stop_notices().map(|it| *it).collect())
+        each!(self, replica => replica.engine().stop_notices().map(|it| *it).collect())
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -83,7 +79,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn open_requests(&self) -> usize {
-        each!(self, replica => replica.running().engine.open())
+        each!(self, replica => replica.engine().open())
     }
 
     pub(super) fn installs(&self) -> u64 {
@@ -91,12 +87,12 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
     }
 
     pub(super) fn deadline(&self) -> Option<u64> {
-        each!(self, replica => replica.running().deadline())
+        each!(self, replica => replica.engine().deadline())
     }
 
     /// Returns how far the cluster time is ahead of the replica's monotonic clock.
     pub(super) fn time_ahead(&self) -> u64 {
-        each!(self, replica => replica.running().engine.time_ahead())
+        each!(self, replica => replica.engine().time_ahead())
     }
 
     /// Returns the background tasks that the replica runs as leader.
@@ -163,10 +159,10 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         }
     }
 
-    pub(super) fn give(&mut self, input: impl Into<NodeInput<Probe<M>>>) {
+    pub(super) fn give(&mut self, input: EngineInput<Probe<M>>) {
         match self {
             Self::Full(replica) => replica.give(input),
-            Self::Witness(replica) => for_witness(input.into())
+            Self::Witness(replica) => for_witness(input)
                 .into_iter()
                 .for_each(|input| replica.give(input)),
         }
@@ -214,18 +210,6 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
 
 /// Converts an input for a witness. Proposals and reads fail, because it does not serve them.
 pub(super) fn for_witness<M: RawStateMachine<Response: Debug>>(
-    input: NodeInput<Probe<M>>,
-) -> Option<NodeInput<WitnessMachine<M>>> {
-    Some(match input {
-        NodeInput::Engine(input) => NodeInput::Engine(for_witness_engine(input)?),
-        NodeInput::Initialize(members) => NodeInput::Initialize(members),
-        NodeInput::Stop(reason) => NodeInput::Stop(reason),
-        NodeInput::Unreadable(found) => NodeInput::Unreadable(found),
-        NodeInput::Finished(job, is_complete) => NodeInput::Finished(job, is_complete),
-    })
-}
-
-fn for_witness_engine<M: RawStateMachine<Response: Debug>>(
     input: EngineInput<Probe<M>>,
 ) -> Option<EngineInput<WitnessMachine<M>>> {
     Some(match input {
@@ -245,6 +229,10 @@ fn for_witness_engine<M: RawStateMachine<Response: Debug>>(
         EngineInput::ChunkStored(chunk) => EngineInput::ChunkStored(chunk),
         EngineInput::SnapshotRead(to, reading) => EngineInput::SnapshotRead(to, reading),
         EngineInput::Rejected(refused) => EngineInput::Rejected(refused),
+        EngineInput::Initialize(members) => EngineInput::Initialize(members),
+        EngineInput::Stop(reason) => EngineInput::Stop(reason),
+        EngineInput::Unreadable(corruption) => EngineInput::Unreadable(corruption),
+        EngineInput::MembersRecorded(is_written) => EngineInput::MembersRecorded(is_written),
         EngineInput::Raft(input) => EngineInput::Raft(input),
     })
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use littleraft::internal::NodeInput;
 use littleraft::raw::RawStateMachine;
+use littleraft_engine::EngineInput;
 use littleraft_engine::join::Mode;
 use littleraft_engine::raw::Kind;
 use littleraft_tools::recover::RecoveryEnv;
@@ -107,7 +107,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Gives an idle replica the initial members.
     pub(super) fn initialize(&mut self, id: u64) {
         if self.hosts[&id].is_joining() {
-            self.give(id, NodeInput::Initialize(self.initial_members.clone()));
+            self.give(id, EngineInput::Initialize(self.initial_members.clone()));
         }
     }
 

@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::error::StopReason;
-use littleraft::internal::NodeInput;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::message::{Body, RequestVote, VoteKind};
@@ -123,7 +122,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Transfer => self.transfer_leadership(id),
             Fault::Members => self.change_members(id),
             Fault::Timing => self.change_timing(id),
-            Fault::Stop => self.give(id, NodeInput::Stop(StopReason::Requested)),
+            Fault::Stop => self.give(id, EngineInput::Stop(StopReason::Requested)),
             Fault::Wipe => self.wipe(id),
             Fault::Rot => self.rot(id),
             Fault::LostMajority => self.lose_majority(),

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::error::{StartError, StorageError};
-use littleraft::internal::{Host, Job, MemberFileWriter, Node, NodeInput, SharedStatus, Step};
+use littleraft::internal::{Host, MemberFileWriter, Node, SharedStatus, Step};
 use littleraft::raw::RawStateMachine;
 use littleraft::storage::Storage;
 use littleraft_core::{Config, Member, Message, Now, ReplicaId, SnapshotMeta};
 use littleraft_engine::event::Observer;
 use littleraft_engine::join::{Mode, Settings};
 use littleraft_engine::{
-    Corruption, Engine, EngineConfig, StartingReplica, Workers, persisted_meta,
+    Corruption, Engine, EngineConfig, EngineInput, StartingReplica, Workers, persisted_meta,
 };
 
 use super::any_replica::{AnyReplica, WitnessMachine, for_witness};
@@ -53,7 +53,7 @@ impl<M: RawStateMachine<Response: Debug>> AnyNode<M> {
     pub(super) fn advance(
         self,
         host: &mut SimHost<'_, '_, M>,
-        input: Option<NodeInput<Probe<M>>>,
+        input: Option<EngineInput<Probe<M>>>,
     ) -> Advanced<M> {
         let (world, id) = (host.world, host.id);
         let full = || {
@@ -100,7 +100,7 @@ impl<M: RawStateMachine<Response: Debug>> SimHost<'_, '_, M> {
     fn advance<N: RawStateMachine>(
         &mut self,
         mut node: Box<Node<N>>,
-        input: Option<NodeInput<N>>,
+        input: Option<EngineInput<N>>,
         factory: Factory<'_, N>,
         started: fn(Box<Replica<N>>) -> AnyReplica<M>,
         waiting: fn(Box<Node<N>>) -> AnyNode<M>,
@@ -225,29 +225,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    /// Runs a job of a running node, which takes no simulated time.
-    pub(super) fn run_job(&mut self, id: u64, job: Job) {
-        let Some(running) = &mut self.host(id).running else {
+    /// Writes the member file of a running replica, which takes no simulated time.
+    pub(super) fn record_members(&mut self, id: u64) {
+        if self.hosts[&id].running.is_none() {
             return;
-        };
-        let is_complete = match job {
-            Job::RecordMembers => self.record_members(id),
-            Job::PauseSnapshot => {
-                running.pause_snapshot();
-                true
-            }
-        };
-        self.give(id, NodeInput::Finished(job, is_complete));
-    }
-
-    fn record_members(&mut self, id: u64) -> bool {
+        }
         let now = Duration::from_nanos(time(self.now, &self.hosts[&id]).wall);
         let host = self.host(id);
         let (running, writer) = (host.running.as_ref(), host.member_file.as_mut());
-        let is_complete = running
+        let is_written = running
             .zip(writer)
             .is_none_or(|(running, writer)| writer.record(running.status(), now));
         self.check_old_data(id);
-        is_complete
+        self.give(id, EngineInput::MembersRecorded(is_written));
     }
 }

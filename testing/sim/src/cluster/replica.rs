@@ -9,7 +9,7 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use littleraft::error::{StopReason, StorageError};
-use littleraft::internal::{Job, Node, NodeInput, Running, WalStorage};
+use littleraft::internal::{Node, WalStorage};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Campaign, Event, RaftEvent, State};
@@ -20,7 +20,7 @@ use littleraft_core::{Entry, Input, MemberId, Now, Raft};
 use littleraft_engine::join::Mode;
 use littleraft_engine::storage::save;
 use littleraft_engine::{
-    Applier, ApplierConfig, ApplyWork, ChunkReader, Corruption, EngineConfig, EngineInput,
+    Applier, ApplierConfig, ApplyWork, ChunkReader, Corruption, Engine, EngineConfig, EngineInput,
     FileWork, FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,
     SnapshotRead, Source, StoredChunk, Workers,
 };
@@ -87,13 +87,13 @@ impl Setup {
 pub(super) struct Replica<M: RawStateMachine> {
     pub(super) node: Node<M>,
     log: LogWriter,
-    pub(super) files: FileWorker,
+    files: FileWorker,
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
     /// The startup time, on the replica's monotonic clock.
     started_at: u64,
-    inbox: VecDeque<NodeInput<M>>,
+    inbox: VecDeque<EngineInput<M>>,
     /// Whether a deadline has passed.
     is_woken: bool,
     writes: Vec<LogWork>,
@@ -155,7 +155,8 @@ struct Read {
 #[derive(Default)]
 pub(super) struct StepOutput {
     pub(super) messages: Vec<Message>,
-    pub(super) jobs: Vec<Job>,
+    /// Whether the member file must be written.
+    pub(super) record_members: bool,
     pub(super) write: Option<Write>,
     /// The reason for stopping, if the replica stops.
     pub(super) stop: Option<StopReason>,
@@ -200,12 +201,12 @@ impl<M: RawStateMachine> Replica<M> {
         }
     }
 
-    pub(super) fn running(&self) -> &Running<M> {
-        self.node.running().expect("engine should be running")
+    pub(super) fn engine(&self) -> &Engine<M> {
+        self.node.engine().expect("engine should be running")
     }
 
     pub(super) fn raft(&self) -> &Raft {
-        self.running().engine.raft()
+        self.engine().raft()
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -216,8 +217,8 @@ impl<M: RawStateMachine> Replica<M> {
         self.is_woken = true;
     }
 
-    pub(super) fn give(&mut self, input: impl Into<NodeInput<M>>) {
-        self.inbox.push_back(input.into());
+    pub(super) fn give(&mut self, input: EngineInput<M>) {
+        self.inbox.push_back(input);
     }
 
     pub(super) fn applied(&self) -> u64 {
@@ -290,8 +291,8 @@ impl<M: RawStateMachine> Replica<M> {
 
     fn run_core(&mut self, now: Now) -> StepOutput {
         let election_before = self.raft().config().timing.election;
-        let running = self.node.running_mut().expect("engine should be running");
-        let mut outputs = running.step(now, mem::take(&mut self.inbox));
+        let engine = self.node.engine_mut().expect("engine should be running");
+        let mut outputs = engine.step(now, mem::take(&mut self.inbox));
         self.is_woken = false;
         let mut output = StepOutput {
             messages: outputs.messages.drain(..).map(|it| *it).collect(),
@@ -316,11 +317,9 @@ impl<M: RawStateMachine> Replica<M> {
         self.installs += installs.count() as u64;
         self.to_files.extend(outputs.files.drain(..));
         self.to_apply.extend(outputs.apply.drain(..));
-        let running = self.node.running_mut().expect("engine should be running");
-        match running.publish(now, outputs) {
-            Ok(jobs) => output.jobs = jobs,
-            Err(reason) => output.stop = Some(reason),
-        }
+        self.node.status().update(self.engine(), &outputs.events);
+        outputs.ended.wake_all();
+        (output.stop, output.record_members) = (outputs.stop, outputs.record_members);
         self.readers.retain_mut(|(_, reader)| reader.is_needed());
         output
     }
@@ -337,7 +336,7 @@ impl<M: RawStateMachine> Replica<M> {
             let chunk = reader.label.chunk(offset, data, done);
             let reading = SnapshotRead::Chunk(chunk.into());
             self.inbox
-                .push_back(EngineInput::SnapshotRead(*to, reading).into());
+                .push_back(EngineInput::SnapshotRead(*to, reading));
         }
     }
 
@@ -387,35 +386,36 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     fn run_store(&mut self, work: FileWork) -> StepOutput {
-        let is_question = match &work {
-            FileWork::Chunk(_, chunk) => chunk.data.is_empty() && !chunk.done,
-            FileWork::Fetch(fetch) => {
-                let (first, term) = (fetch.first, self.raft().term());
-                if let EngineInput::Raft(Input::Fetched(to, entries)) = self.files.run::<M>(work) {
+        let (first, is_question) = match &work {
+            FileWork::Fetch(fetch) => (fetch.first, false),
+            FileWork::Chunk(_, chunk) => (0, chunk.data.is_empty() && !chunk.done),
+            FileWork::PauseSnapshot => (0, false),
+        };
+        let (mut output, term) = (StepOutput::default(), self.raft().term());
+        for input in self.files.run(work) {
+            match input {
+                EngineInput::Raft(Input::Fetched(to, entries)) => {
                     self.fetched = Some(Read {
                         to,
                         first,
                         term,
                         entries,
                     });
+                    continue;
                 }
-                if let Some(text) = self.files.corruption.take() {
-                    let found = Corruption::Log(text.to_string());
-                    self.inbox.push_back(NodeInput::Unreadable(found));
+                EngineInput::ChunkStored(StoredChunk {
+                    from, ref reply, ..
+                }) => {
+                    if let (true, SnapshotOutcome::Stored(length)) = (is_question, reply.outcome) {
+                        let point = transfer_coverage_point(length, self.received_from, from);
+                        (output.reached, output.begins_snapshot) = (Some(point), true);
+                    }
+                    self.received_from = Some(from);
                 }
-                return StepOutput::default();
+                _ => {}
             }
-        };
-        let input = self.files.run(work);
-        let mut output = StepOutput::default();
-        if let EngineInput::ChunkStored(StoredChunk { from, reply, .. }) = &input {
-            if let (true, SnapshotOutcome::Stored(length)) = (is_question, reply.outcome) {
-                output.reached = Some(transfer_coverage_point(length, self.received_from, *from));
-                output.begins_snapshot = true;
-            }
-            self.received_from = Some(*from);
+            self.give(input);
         }
-        self.give(input);
         output
     }
 
@@ -450,7 +450,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
-        self.inbox.extend(done.input.map(NodeInput::Engine));
+        self.inbox.extend(done.input);
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
@@ -458,7 +458,7 @@ impl<M: RawStateMachine> Replica<M> {
             // an old report after a newer one.
             let late = before.filter(|_| random.chance(20));
             let late = late.map(|index| EngineInput::Raft(Input::Applied(index)));
-            self.inbox.extend(late.map(NodeInput::Engine));
+            self.inbox.extend(late);
         }
         match done.job {
             None => {}
@@ -470,7 +470,7 @@ impl<M: RawStateMachine> Replica<M> {
                     to,
                     opened.unwrap_or(SnapshotRead::Failed),
                 ));
-                self.inbox.extend(found.map(NodeInput::Unreadable));
+                self.inbox.extend(found.map(EngineInput::Unreadable));
             }
         }
         Ok(())

@@ -3,11 +3,10 @@
 use std::fmt::Debug;
 
 use littleraft::error::StopReason;
-use littleraft::internal::{Job, NodeInput};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
-use littleraft_engine::Corruption;
+use littleraft_engine::{Corruption, EngineInput};
 
 use super::checks::Step;
 use super::host::{Host, time};
@@ -31,7 +30,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    pub(super) fn give(&mut self, id: u64, input: impl Into<NodeInput<Probe<M>>>) {
+    pub(super) fn give(&mut self, id: u64, input: EngineInput<Probe<M>>) {
         let running = self
             .hosts
             .get_mut(&id)
@@ -40,7 +39,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             running.give(input);
             self.schedule(id);
         } else if self.hosts.get(&id).is_some_and(Host::is_joining) {
-            self.advance(id, Some(input.into()));
+            self.advance(id, Some(input));
         }
     }
 
@@ -169,10 +168,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.pause_in_round(id, &output.messages);
         self.send_from(id, output.messages);
-        output
-            .jobs
-            .into_iter()
-            .for_each(|job| self.run_job(id, job));
+        if output.record_members && !is_stopping {
+            self.record_members(id);
+        }
         if is_stopping && self.injects_faults {
             self.at(0, SimEvent::Stop { id, start });
         }
@@ -236,7 +234,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(running) = &self.hosts[&id].running {
             running.status().engine_stopped(reason.clone());
         }
-        self.run_job(id, Job::RecordMembers);
+        self.record_members(id);
     }
 
     /// Handles a replica that stopped with an error. The stop is a violation unless it was caused

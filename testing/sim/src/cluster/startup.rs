@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::io;
 
 use littleraft::error::StartError;
-use littleraft::internal::{MemberFileWriter, NodeInput, Step};
+use littleraft::internal::{MemberFileWriter, Step};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::Input;
 use littleraft_core::join::{JoinOutcome, JoinRejection};
@@ -37,12 +37,10 @@ pub(super) enum Phase {
 impl Phase {
     fn of<M: RawStateMachine<Response: Debug>>(
         node: &AnyNode<M>,
-        input: Option<&NodeInput<Probe<M>>>,
+        input: Option<&EngineInput<Probe<M>>>,
     ) -> Self {
         let body = match input {
-            Some(NodeInput::Engine(EngineInput::Raft(Input::Message(message)))) => {
-                Some(&message.body)
-            }
+            Some(EngineInput::Raft(Input::Message(message))) => Some(&message.body),
             _ => None,
         };
         match body {
@@ -90,7 +88,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Lets a node without an engine take its next steps. The power may fail at any disk operation.
-    pub(super) fn advance(&mut self, id: u64, input: Option<NodeInput<Probe<M>>>) {
+    pub(super) fn advance(&mut self, id: u64, input: Option<EngineInput<Probe<M>>>) {
         let Some(node) = self.host(id).node.take() else {
             return;
         };

@@ -3,10 +3,9 @@
 
 use std::fmt::Debug;
 
-use littleraft::internal::NodeInput;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::Corruption;
+use littleraft_engine::{Corruption, EngineInput};
 
 use super::disk::SNAPSHOTS_DIR;
 use super::fault::Fault;
@@ -46,7 +45,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
         self.give(
             id,
-            NodeInput::Unreadable(Corruption::State(SNAPSHOTS_DIR.into())),
+            EngineInput::Unreadable(Corruption::State(SNAPSHOTS_DIR.into())),
         );
         self.pass(2 * SECOND)?;
         let has_stopped = self.hosts[&id].running.is_none();

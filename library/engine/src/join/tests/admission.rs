@@ -6,7 +6,7 @@ use littleraft_core::message::RequestVoteReply;
 use littleraft_core::{Change, Config, Identity, Input, Now, Restored, State};
 
 use super::*;
-use crate::join::admission::{answer, plan_change};
+use crate::engine::admission::plan_change;
 use crate::{Engine, EngineInput};
 
 #[test]
@@ -77,7 +77,7 @@ fn leader(witness: bool) -> (Engine<Nothing>, Now) {
     for _ in 0..3 {
         let outputs = engine.take_outputs(now);
         if let Some(work) = outputs.write {
-            engine.step(now, EngineInput::Raft(Input::Synced(work.write.number)));
+            engine.handle(now, EngineInput::Raft(Input::Synced(work.write.number)));
         }
         for mut message in outputs.messages {
             if let Body::RequestVote(request) = message.body {
@@ -88,7 +88,7 @@ fn leader(witness: bool) -> (Engine<Nothing>, Now) {
                     granted: true,
                     sent: request.sent,
                 });
-                engine.step(now, EngineInput::message(message));
+                engine.handle(now, EngineInput::message(message));
             }
         }
     }
@@ -106,8 +106,9 @@ fn witness_leader_admits_nobody() {
         let (mut engine, now) = leader(witness);
         let mut wiped = Joiner::new(settings(3), MemberId::new(3, 200), false, 1, Data::Empty);
         drop(poll(&mut wiped, 0));
-        for reply in answer(&mut engine, now, *wiped.outbox.remove(0).1) {
-            wiped.handle(0, reply);
+        let request = EngineInput::message(wiped.outbox.remove(0).1);
+        for reply in engine.step(now, [request]).messages {
+            wiped.handle(0, *reply);
         }
         assert_eq!(poll(&mut wiped, 0), rejected(1, reason));
     }

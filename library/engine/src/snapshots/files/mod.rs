@@ -6,6 +6,7 @@ use std::sync::Arc;
 use littleraft_core::message::{Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use littleraft_core::{Fetch, Input, MemberId, SnapshotMeta};
 
+use crate::corruption::Corruption;
 use crate::error::StorageError;
 use crate::event::Observer;
 use crate::inputs::EngineInput;
@@ -20,6 +21,9 @@ pub enum FileWork {
     Fetch(Fetch),
     /// Store a snapshot chunk from the given replica.
     Chunk(MemberId, Box<InstallSnapshot>),
+    /// Release the resources of an unfinished snapshot. If its chunks were saved to disk, the
+    /// transfer can still resume.
+    PauseSnapshot,
 }
 
 /// The result of storing a snapshot chunk.
@@ -42,8 +46,6 @@ pub struct FileWorker {
     receiving: Option<Receiving>,
     /// Receives warnings about non-fatal failures.
     pub observer: Option<Observer>,
-    /// The corruption that a read from the log has found, until the driver takes it.
-    pub corruption: Option<Arc<str>>,
 }
 
 struct Receiving {
@@ -61,31 +63,28 @@ impl FileWorker {
             snapshots,
             receiving: None,
             observer: None,
-            corruption: None,
         }
     }
 
-    /// Runs one task, and returns the result as an input for the engine.
-    pub fn run<M: RawStateMachine>(&mut self, work: FileWork) -> EngineInput<M> {
+    /// Runs one task, and returns the results as inputs for the engine.
+    pub fn run<M: RawStateMachine>(&mut self, work: FileWork) -> Vec<EngineInput<M>> {
         match work {
-            FileWork::Fetch(fetch) => EngineInput::Raft(self.fetch(&fetch)),
-            FileWork::Chunk(from, chunk) => EngineInput::ChunkStored(self.receive(from, &chunk)),
+            FileWork::Fetch(fetch) => self.fetch(&fetch),
+            FileWork::Chunk(from, chunk) => {
+                vec![EngineInput::ChunkStored(self.receive(from, &chunk))]
+            }
+            FileWork::PauseSnapshot => {
+                self.receiving = None;
+                Vec::new()
+            }
         }
     }
 
-    /// Releases the resources of an unfinished snapshot. If its chunks were saved to disk, the
-    /// transfer can still resume.
-    pub fn pause_snapshot(&mut self) {
-        self.receiving = None;
-    }
-
-    fn fetch(&mut self, fetch: &Fetch) -> Input {
+    fn fetch<M: RawStateMachine>(&self, fetch: &Fetch) -> Vec<EngineInput<M>> {
         let read = self
             .reader
             .entries(fetch.first, fetch.last, fetch.max_bytes);
-        if let Err(StorageError::Corrupt(text)) = &read {
-            self.corruption = Some(text.clone());
-        }
+        let corruption = read.as_ref().err().and_then(Corruption::of_log);
         let entries = read.unwrap_or_else(|error| {
             let Fetch {
                 to, first, last, ..
@@ -96,7 +95,9 @@ impl FileWorker {
             ));
             Vec::new()
         });
-        Input::Fetched(fetch.to, entries)
+        let mut inputs = vec![EngineInput::Raft(Input::Fetched(fetch.to, entries))];
+        inputs.extend(corruption.map(EngineInput::Unreadable));
+        inputs
     }
 
     fn receive(&mut self, from: MemberId, chunk: &InstallSnapshot) -> StoredChunk {

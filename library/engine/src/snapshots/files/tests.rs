@@ -51,8 +51,8 @@ impl Receiver {
 }
 
 fn take(store: &mut FileWorker, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
-    match store.run::<Nothing>(FileWork::Chunk(from, chunk.into())) {
-        EngineInput::ChunkStored(stored) => stored.reply.outcome,
+    match &store.run::<Nothing>(FileWork::Chunk(from, chunk.into()))[..] {
+        [EngineInput::ChunkStored(stored)] => stored.reply.outcome,
         _ => panic!("expected the result of storing a chunk"),
     }
 }

@@ -37,8 +37,8 @@ mod tests {
     use littleraft_core::message::Body;
 
     use super::*;
+    use crate::EngineInput;
     use crate::tests::{START, engine, heartbeat};
-    use crate::{EngineInput, Scheduler};
 
     const ELECTION: Duration = Duration::from_secs(1);
 
@@ -49,36 +49,35 @@ mod tests {
 
     #[test]
     fn queued_inputs_are_processed_before_timers() {
-        let (mut engine, mut scheduler) = (engine(ELECTION), Scheduler::default());
+        let mut engine = engine(ELECTION);
         let due = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let inputs = [EngineInput::message(heartbeat().into())];
-        scheduler.step(&mut engine, due, inputs);
+        let mut sent = engine.step(due, inputs).messages.into_iter();
         assert_eq!(engine.raft().leader(), Some(heartbeat().from));
-        let mut sent = engine.take_outputs(due).messages.into_iter();
         let asks = sent.any(|message| matches!(message.body, Body::RequestVote(_)));
         assert!(!asks, "a follower with a leader should not request votes");
     }
 
     #[test]
     fn delayed_follower_postpones_its_election_once() {
-        let (mut engine, mut scheduler) = (engine(ELECTION), Scheduler::default());
+        let mut engine = engine(ELECTION);
         let heartbeat = engine.raft().config().timing.heartbeat;
         let deadline = Now {
             monotonic: engine.deadline().unwrap(),
             ..START
         };
         let late = after(deadline, heartbeat + Duration::from_nanos(1));
-        scheduler.step(&mut engine, late, []);
+        engine.step(late, []);
         assert_eq!(
             engine.raft().state(),
             State::Follower,
             "the election should be postponed"
         );
         let then = after(late, heartbeat);
-        scheduler.step(&mut engine, then, []);
+        engine.step(then, []);
         assert_eq!(
             engine.raft().state(),
             State::PreCandidate,

@@ -8,7 +8,7 @@
 
 use std::vec::Drain;
 
-use littleraft_core::{Input, Raft, State};
+use littleraft_core::Input;
 
 use crate::inputs::EngineInput;
 use crate::raw::RawStateMachine;
@@ -21,8 +21,8 @@ const PROPOSALS_MAX: usize = 1024;
 /// The size above which a command gains more from pipelining than from batching.
 const COMMAND_BYTES_MAX: usize = 4 << 10;
 
-/// The proposals that are waiting for the next batch. The engine has not seen them yet.
-pub(super) struct Batch<T> {
+/// The proposals that are waiting for the next batch.
+pub(super) struct ProposalBatch<T> {
     proposals: Vec<T>,
     /// The monotonic time after which proposals no longer wait for the previous batch.
     deadline: u64,
@@ -30,15 +30,17 @@ pub(super) struct Batch<T> {
     taken_at: u64,
 }
 
-impl<T> Batch<T> {
-    pub(super) fn new() -> Self {
+impl<T> Default for ProposalBatch<T> {
+    fn default() -> Self {
         Self {
             proposals: Vec::new(),
             deadline: 0,
             taken_at: 0,
         }
     }
+}
 
+impl<T> ProposalBatch<T> {
     pub(super) fn is_empty(&self) -> bool {
         self.proposals.is_empty()
     }
@@ -67,23 +69,20 @@ impl<T> Batch<T> {
     }
 }
 
-/// Returns whether a leader's latest entries are not committed yet.
-pub(super) fn is_replicating(raft: &Raft) -> bool {
-    raft.state() == State::Leader && raft.committed() < raft.last().index
-}
+impl<M: RawStateMachine> EngineInput<M> {
+    /// Returns whether the input cannot wait for the next batch.
+    pub fn is_urgent(&self) -> bool {
+        !matches!(self, Self::Propose(proposal) if proposal.payload.len() <= COMMAND_BYTES_MAX)
+    }
 
-/// Returns whether an input may wait for the next batch.
-pub(super) fn may_wait<M: RawStateMachine>(input: &EngineInput<M>) -> bool {
-    matches!(input, EngineInput::Propose(proposal) if proposal.payload.len() <= COMMAND_BYTES_MAX)
-}
-
-/// Returns whether an input may be handled before proposals that arrived earlier. A user's request
-/// may not, so that requests stay in order.
-pub(super) fn may_overtake<M: RawStateMachine>(input: &EngineInput<M>) -> bool {
-    matches!(
-        input,
-        EngineInput::Applied(_) | EngineInput::Raft(Input::Message(_) | Input::Synced(_))
-    )
+    /// Returns whether the input may be handled before proposals that arrived earlier. A user's
+    /// request may not, so that requests stay in order.
+    pub(super) fn may_overtake(&self) -> bool {
+        matches!(
+            self,
+            Self::Applied(_) | Self::Raft(Input::Message(_) | Input::Synced(_))
+        )
+    }
 }
 
 #[cfg(test)]
@@ -91,8 +90,8 @@ mod tests {
     use super::*;
 
     /// Returns an empty batch whose predecessor was taken at time 1,000.
-    fn second_batch() -> Batch<u8> {
-        let mut batch = Batch::new();
+    fn second_batch() -> ProposalBatch<u8> {
+        let mut batch = ProposalBatch::default();
         batch.push(1);
         assert_eq!(batch.take(1000).as_slice(), [1]);
         batch

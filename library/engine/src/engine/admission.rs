@@ -1,0 +1,113 @@
+//! How a member answers a join request.
+//!
+//! It keeps no state, because the joiner repeats its request until it is accepted.
+
+use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
+use littleraft_core::message::Body;
+use littleraft_core::{
+    Change, ChangeError, Member, MemberId, Membership, Message, Now, Rejection, State,
+};
+
+use super::Engine;
+use crate::addresses::is_valid_address;
+use crate::identity::is_same_address;
+use crate::raw::RawStateMachine;
+
+impl<M: RawStateMachine> Engine<M> {
+    /// Replies to a join request, and forwards it to the leader if necessary.
+    pub(super) fn answer_join(&mut self, now: Now, mut message: Box<Message>) {
+        let (Body::Join(request), joiner) = (&message.body, message.from) else {
+            return;
+        };
+        if !is_valid_address(&request.address) || joiner.replica.0 == 0 || joiner.directory_id == 0
+        {
+            return;
+        }
+        let (raft, mut forward_to) = (&self.raft, None);
+        let committed = raft.committed_membership();
+        let outcome = if ![0, raft.config().cluster].contains(&message.cluster) {
+            JoinOutcome::Rejected(JoinRejection::OtherCluster)
+        } else if committed.membership.contains(joiner) {
+            JoinOutcome::Accepted(committed)
+        } else if raft.state() == State::Leader && raft.config().witness {
+            // An admitted joiner may discard its data, which a witness cannot replace.
+            JoinOutcome::Rejected(JoinRejection::NoLeader)
+        } else if raft.state() == State::Leader {
+            JoinOutcome::Rejected(self.admit(now, joiner, request))
+        } else if raft.leader().is_some() {
+            // Only a forwarded request names a recipient, and it is not forwarded again.
+            forward_to = raft.leader().filter(|_| message.to.directory_id == 0);
+            JoinOutcome::Rejected(JoinRejection::InProgress)
+        } else {
+            JoinOutcome::Rejected(JoinRejection::NoLeader)
+        };
+        let reply = JoinReply {
+            address: request.address.clone(),
+            process: message.process,
+            outcome,
+        };
+        let reply = self.raft.message(joiner, Body::JoinReply(reply.into()));
+        self.outputs.messages.push(reply);
+        if let Some(leader) = forward_to {
+            message.to = leader;
+            self.outputs.messages.push(message);
+        }
+    }
+
+    /// Starts to add the joiner if possible, and returns why it is not a member yet.
+    fn admit(&mut self, now: Now, joiner: MemberId, request: &JoinRequest) -> JoinRejection {
+        let membership = self.raft.membership();
+        if membership.contains(joiner) {
+            return JoinRejection::InProgress;
+        }
+        let change = plan_change(membership, joiner, request);
+        let reason = match change.map(|change| self.raft.change_membership(now, change)) {
+            Err(reason) => reason,
+            Ok(Err(Rejection::Change(ChangeError::StillActive(_)))) => JoinRejection::StillActive,
+            Ok(_) => return JoinRejection::InProgress,
+        };
+        let (id, address) = (joiner.replica, &request.address);
+        self.warn(
+            now,
+            format!("cannot admit replica {id} at {address}: {reason}"),
+        );
+        reason
+    }
+}
+
+/// Returns the change that adds the joiner. It may only take a member's place at that member's
+/// recorded address, so that a leftover process or a test instance cannot.
+pub(crate) fn plan_change(
+    membership: &Membership,
+    joiner: MemberId,
+    request: &JoinRequest,
+) -> Result<Change, JoinRejection> {
+    let is_here = |member: &&Member| is_same_address(&member.address, &request.address);
+    let listed = membership.member(joiner.replica);
+    let at_address = listed
+        .filter(is_here)
+        .or(membership.members.iter().find(is_here));
+    if listed.or(at_address).is_none() && !request.may_add {
+        return Err(JoinRejection::NotListed);
+    }
+    // An operator who has added a member has consented to it, as in etcd.
+    let is_expected = request.may_add && at_address.is_some_and(|it| it.directory_id.is_none());
+    if request
+        .token_hash
+        .is_some_and(|hash| hash != membership.token_hash)
+        && !is_expected
+    {
+        return Err(JoinRejection::Token);
+    }
+    match (at_address, listed) {
+        (Some(other), _) if other.id != joiner.replica => Err(JoinRejection::AddressOf(other.id)),
+        (Some(own), _) if own.witness != request.witness => Err(JoinRejection::Witness),
+        (Some(_), _) => Ok(Change::Claim(joiner)),
+        (None, Some(own)) => Err(JoinRejection::OtherAddress(own.address.clone())),
+        (None, None) => Ok(Change::Add(Member {
+            directory_id: Some(joiner.directory_id),
+            witness: request.witness,
+            ..Member::voter(joiner.replica, &request.address)
+        })),
+    }
+}
