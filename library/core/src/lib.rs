@@ -24,7 +24,6 @@
 
 extern crate alloc;
 
-mod backoff;
 mod chunks;
 pub mod codec;
 mod config;
@@ -47,7 +46,6 @@ mod thesis;
 mod timer;
 mod types;
 
-pub use backoff::Backoff;
 pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError};
 pub use config::{Config, ConfigError, Leases, Timing};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use littleraft_core::{Entry, Now};
 
-use crate::APPLY_SLICE;
+use crate::machine::applier::APPLY_SLICE;
 
 /// The minimum length of a measurement, in nanoseconds. It is shorter than
 /// [`APPLY_SLICE`], so that each full slice yields a sample.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use littleraft_core::message::InstallSnapshotReply;
 use littleraft_core::{Input, Member, MemberId, Message, ReplicaId, SnapshotMeta};
 
 use crate::corruption::Corruption;
@@ -13,7 +14,6 @@ use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::proposals::Submission;
 use crate::requests::reads::ReadTask;
-use crate::snapshots::files::StoredChunk;
 use crate::snapshots::snapshot_sender::SnapshotRead;
 
 /// An input to the engine.
@@ -81,6 +81,17 @@ impl<M: RawStateMachine> EngineInput<M> {
             _ => 0,
         }
     }
+}
+
+/// The result of storing a snapshot chunk.
+#[derive(Debug)]
+pub struct StoredChunk {
+    /// The sender of the chunk.
+    pub from: MemberId,
+    /// The snapshot metadata.
+    pub base: SnapshotMeta,
+    /// The reply. It reports the snapshot as received once the whole file is durable.
+    pub reply: InstallSnapshotReply,
 }
 
 /// A request to transfer leadership.

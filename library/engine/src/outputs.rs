@@ -4,11 +4,11 @@ use littleraft_core::Message;
 
 use crate::error::StopReason;
 use crate::event::Event;
+use crate::file_worker::FileWork;
 use crate::log_writer::LogWork;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
 use crate::requests::completions::Completions;
-use crate::snapshots::files::FileWork;
 
 /// The work that results from the engine's inputs.
 ///

@@ -2,9 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::ReadTask;
 use crate::error::ReadError;
 use crate::pending::{Responder, Wait};
+use crate::requests::reads::ReadTask;
 
 /// A read that runs a closure on the state machine.
 pub struct ClosureRead<F, T> {

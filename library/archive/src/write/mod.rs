@@ -21,7 +21,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use littleraft::Replica;
 use littleraft::raw::RawStateMachine;
-use littleraft_core::Backoff;
+use littleraft_engine::Backoff;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;

@@ -10,7 +10,7 @@ use std::{io, thread};
 
 use littleraft::Replica;
 use littleraft::raw::RawStateMachine;
-use littleraft_core::Backoff;
+use littleraft_engine::Backoff;
 
 use super::job::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};

@@ -24,9 +24,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Backoff, Member, MemberId, Message};
+use littleraft_core::{Member, MemberId, Message};
 
 use self::peer::Peer;
+use crate::backoff::Backoff;
 use crate::identity::is_same_address;
 
 /// The interval between two rounds of pings. It starts at the minimum after a change, and doubles

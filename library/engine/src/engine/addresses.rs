@@ -13,7 +13,7 @@ use crate::error::{Rejected, StopReason};
 use crate::event::Event;
 use crate::identity::settings_hash;
 use crate::raw::RawStateMachine;
-use crate::{after, is_due};
+use crate::time::{after, is_due};
 
 /// The time for which a warning about a peer is not repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

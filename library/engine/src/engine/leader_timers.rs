@@ -9,7 +9,7 @@ use littleraft_core::{Codec, EntryKind, Input, Now, Proposal};
 use super::Engine;
 use crate::machine::digests::DigestCommand;
 use crate::raw::RawStateMachine;
-use crate::{after, is_due};
+use crate::time::{after, is_due};
 
 /// The delay between a member reconnecting and the digest comparison, so that one comparison can
 /// cover several members.

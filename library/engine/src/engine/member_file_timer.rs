@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use littleraft_core::Backoff;
+use crate::backoff::Backoff;
 
 /// The delay before a failed write is repeated.
 const RETRY_MIN: Duration = Duration::from_millis(100);

@@ -29,6 +29,7 @@ use crate::backlog::Backlog;
 use crate::config::EngineConfig;
 use crate::corruption::Corruption;
 use crate::error::{Rejected, StopReason, Unavailable};
+use crate::file_worker::FileWork;
 use crate::health::Health;
 use crate::inputs::{EngineInput, TransferRequest};
 use crate::log_writer::LogWork;
@@ -44,10 +45,9 @@ use crate::requests::numbers::NumberGenerator;
 use crate::requests::proposals::{Proposals, Submission};
 use crate::requests::reads::Reads;
 use crate::snapshots::compaction::Compaction;
-use crate::snapshots::files::FileWork;
 use crate::snapshots::snapshot_sender::SnapshotSender;
 use crate::telemetry::collector::EventCollector;
-use crate::{after, is_due};
+use crate::time::{after, is_due};
 
 /// The sans-I/O logic of one replica: the Raft core and its pending requests. See the crate
 /// documentation for how to drive it.

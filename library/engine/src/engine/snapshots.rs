@@ -8,12 +8,13 @@ use littleraft_core::{Input, MemberId, Now, SnapshotMeta};
 
 use super::Engine;
 use crate::event::Event;
+use crate::file_worker::FileWork;
+use crate::inputs::StoredChunk;
 use crate::machine::applier::ApplyWork;
 use crate::raw::RawStateMachine;
 use crate::snapshots::compaction::ActiveFollower;
-use crate::snapshots::files::{FileWork, StoredChunk};
 use crate::snapshots::snapshot_sender::{SenderAction, SnapshotRead};
-use crate::{after, is_due};
+use crate::time::{after, is_due};
 
 /// How long log entries are retained for a follower that makes no progress, in nanoseconds.
 const PROGRESS_TIMEOUT: u64 = 60_000_000_000;

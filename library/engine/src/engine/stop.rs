@@ -8,12 +8,12 @@ use littleraft_core::message::Body;
 use littleraft_core::{Input, Member, Message, Now, Role, State};
 
 use super::Engine;
-use crate::after;
 use crate::corruption::Corruption;
 use crate::error::{StopReason, Unavailable};
 use crate::event::Event;
 use crate::raw::RawStateMachine;
 use crate::requests::completions::Completions;
+use crate::time::after;
 
 /// The maximum time that a stopping leader waits for a leadership transfer, because there may be no
 /// replica that can take over.

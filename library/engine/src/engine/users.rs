@@ -7,13 +7,13 @@ use bytes::Bytes;
 use littleraft_core::{Input, Now, Rejection, State};
 
 use super::Engine;
-use crate::after;
 use crate::error::{ReadError, Unavailable};
 use crate::inputs::TransferRequest;
 use crate::pending::{Responder, Wait};
 use crate::raw::RawStateMachine;
 use crate::requests::changes::ChangeRequest;
 use crate::requests::reads::ReadTask;
+use crate::time::{after, is_due};
 
 /// The number of election timeouts that a failover with one split vote can take.
 const FAILOVER_TIMEOUTS: u32 = 5;
@@ -154,7 +154,7 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Fails each expired request with its timeout error.
     pub(super) fn expire(&mut self, now: Now) {
-        if !crate::is_due(self.next_expiry(), now) {
+        if !is_due(self.next_expiry(), now) {
             return;
         }
         if let Some(cause) = self.rejected.clone().map(Unavailable::Rejected) {

@@ -1,11 +1,11 @@
 //! Applies committed entries to the state machine, in order and in batches. Applying entries does
 //! not block heartbeats.
 
-use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use littleraft_core::{
     Apply, Entry as LogEntry, Input, LeaderQuery, LogId, MemberId, SnapshotMeta,
@@ -14,18 +14,20 @@ use littleraft_core::{
 use crate::callback::read_only;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
-use crate::inputs::EngineInput;
 use crate::machine::digests::DigestReport;
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
 use crate::pending::Responder;
 use crate::raw::{Kind, RawStateMachine};
-use crate::requests::outcome::Waiter;
+use crate::requests::outcome::Waiters;
 use crate::requests::reads::ReadTask;
-use crate::snapshots::source::Source;
+use crate::snapshots::source::{Source, SourceRequest};
 use crate::snapshots::stream::FullSnapshot;
 use crate::storage::{LogReader, SnapshotFiles};
 
+/// How long a driver applies a batch before it [yields](Applier::run_until), so that responses are
+/// released and the engine can measure the apply rate.
+pub const APPLY_SLICE: Duration = Duration::from_millis(100);
 /// The maximum size of one read from the log, in bytes.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The number of applied entries or bytes after which a durable state machine is polled for its
@@ -126,9 +128,6 @@ pub enum ApplyWork<M: RawStateMachine> {
 /// A callback that reads entries or a view from the applier, and answers the request.
 pub type Export<M> = Box<dyn FnOnce(Result<&Applier<M>, ReadError>) + Send>;
 
-/// Waiters and the indices of their entries, in ascending order.
-pub type Waiters<R> = VecDeque<(u64, Waiter<R>)>;
-
 /// Entries to apply, and their waiters.
 pub struct Batch<R> {
     /// The entries.
@@ -156,27 +155,14 @@ pub struct Applied {
     pub next_deadline: Option<u64>,
 }
 
-/// A snapshot that a follower needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SourceRequest {
-    /// The follower.
-    pub to: MemberId,
-    /// The id to assign if a new snapshot has to be created.
-    pub number: u64,
-    /// The minimum index that the snapshot must cover.
-    pub index_min: u64,
-    /// A snapshot to avoid, because sending it failed.
-    pub except: Option<LogId>,
-}
-
 /// The results of an applier task.
 pub struct ApplyOutcome<M: RawStateMachine> {
     /// The progress report for the engine.
     pub applied: Option<Applied>,
     /// The remainder of an interrupted batch, which must run before any other work.
     pub rest: Option<ApplyWork<M>>,
-    /// Any other result, which the engine must receive before `applied`.
-    pub input: Option<EngineInput<M>>,
+    /// The answer to a leader query, for the Raft core.
+    pub answer: Option<Input>,
     /// A long-running job for another thread.
     pub job: Option<SnapshotJob<M::Snapshot>>,
 }
@@ -253,7 +239,7 @@ impl<M: RawStateMachine> Applier<M> {
         let mut done = ApplyOutcome {
             applied: None,
             rest: None,
-            input: None,
+            answer: None,
             job: None,
         };
         match work {
@@ -280,7 +266,7 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::LeaderQuery(query) => {
                 let answer =
                     read_only("handle_query", || self.state.machine.handle_query(&query)).ok();
-                done.input = Some(EngineInput::Raft(Input::Answer(query, answer)));
+                done.answer = Some(Input::Answer(query, answer));
             }
             ApplyWork::Source(wanted) => {
                 let source = self.source(wanted);

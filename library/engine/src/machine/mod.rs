@@ -1,8 +1,7 @@
-//! The replicated state: the user's state machine, the sessions and the cluster time.
+//! The replicated state: the user's state machine, its digests and the cluster time.
 
 pub(crate) mod applier;
 pub(crate) mod cluster_clock;
 pub(crate) mod digests;
 pub(crate) mod replicated;
 pub(crate) mod retry;
-pub(crate) mod sessions;

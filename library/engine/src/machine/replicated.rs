@@ -13,10 +13,10 @@ use crate::context::{Context, to_unix_nanos};
 use crate::error::{ProposeError, StopReason, StorageError};
 use crate::machine::digests::{DigestCommand, DigestReport, Digests};
 use crate::machine::retry::{Retry, is_disk_full, is_not_corruption, is_transient};
-use crate::machine::sessions::{SessionCommand, Sessions, library_state};
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
 use crate::session::RequestId;
+use crate::session::table::{SessionCommand, Sessions, library_state};
 use crate::snapshots::stream::{self, FullSnapshot};
 
 /// The replicated state.

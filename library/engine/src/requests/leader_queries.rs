@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use littleraft_core::{Input, LeaderQuery, Now, Raft};
 
-use crate::after;
 use crate::error::{ReadError, Unavailable};
 use crate::pending::{Responder, Wait};
 use crate::requests::completions::Completions;
+use crate::time::after;
 
 /// The maximum number of pending queries from local callers.
 const COUNT_MAX: usize = 1 << 14;

@@ -8,3 +8,8 @@ pub(crate) mod numbers;
 pub(crate) mod outcome;
 pub(crate) mod proposals;
 pub(crate) mod reads;
+
+use std::time::Duration;
+
+/// The backoff before a rejected proposal is resent to the same leader.
+pub(crate) const RETRY: Duration = Duration::from_millis(20);

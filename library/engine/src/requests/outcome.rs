@@ -1,5 +1,6 @@
 //! The outcomes of proposals, and their waiters.
 
+use std::collections::VecDeque;
 use std::fmt;
 
 use crate::error::ProposeError;
@@ -28,6 +29,9 @@ pub enum Waiter<R> {
     /// Waits for a new session.
     Session(Responder<Session, ProposeError>),
 }
+
+/// Waiters and the indices of their entries, in ascending order.
+pub type Waiters<R> = VecDeque<(u64, Waiter<R>)>;
 
 impl<R> Waiter<R> {
     /// Completes the request with the outcome of the entry at `index`. No lock may be held during

@@ -25,12 +25,12 @@ use bytes::Bytes;
 use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Proposal, Raft, Rejection, prefix_of};
 
 use crate::error::{ProposeError, Unavailable, UnknownCause};
-use crate::machine::applier::Waiters;
 use crate::pending::Responder;
+use crate::requests::RETRY;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
-use crate::requests::outcome::Waiter;
-use crate::{RETRY, after, is_due};
+use crate::requests::outcome::{Waiter, Waiters};
+use crate::time::{after, is_due};
 
 /// A command and its waiter. If an attempt is lost, the engine proposes the command again.
 #[derive(Debug)]

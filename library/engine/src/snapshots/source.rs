@@ -4,8 +4,8 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use littleraft_core::SnapshotMeta;
 use littleraft_core::message::{self, Content};
+use littleraft_core::{LogId, MemberId, SnapshotMeta};
 
 use crate::raw::Snapshot;
 use crate::snapshots::stream::{FullSnapshot, TRAILER_BYTES};
@@ -18,6 +18,19 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub struct Source<V> {
     label: SnapshotLabel,
     form: SourceKind<V>,
+}
+
+/// A snapshot that a follower needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceRequest {
+    /// The follower.
+    pub to: MemberId,
+    /// The id to assign if a new snapshot has to be created.
+    pub number: u64,
+    /// The minimum index that the snapshot must cover.
+    pub index_min: u64,
+    /// A snapshot to avoid, because sending it failed.
+    pub except: Option<LogId>,
 }
 
 /// The snapshot metadata that every chunk carries.

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use littleraft_core::Codec;
 
 use crate::callback::read_only;
-use crate::machine::sessions::Sessions;
 use crate::raw::{RawStateMachine, Snapshot};
+use crate::session::table::Sessions;
 
 /// The magic number at the start of a stream, which includes the format version.
 const MAGIC: [u8; 4] = *b"LRS7";

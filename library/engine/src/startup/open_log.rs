@@ -7,8 +7,8 @@ use littleraft_core::{Codec, Identity, LogId, Membership, SnapshotMeta, Write};
 use super::reconcile::reset_log;
 use super::validate;
 use crate::error::{StartError, StopReason};
-use crate::machine::sessions::{Sessions, library_state};
 use crate::raw::{Kind, RawStateMachine};
+use crate::session::table::{Sessions, library_state};
 use crate::snapshots::stream::{self, FullSnapshot};
 use crate::storage::{self, Opened, Storage};
 

@@ -5,8 +5,8 @@ use std::io;
 use littleraft_core::{Entry, LogId, Membership, Restored, SnapshotMeta, Write};
 
 use crate::error::{StartError, StorageError};
-use crate::machine::sessions::{Sessions, library_state};
 use crate::raw::{Kind, RawStateMachine};
+use crate::session::table::{Sessions, library_state};
 use crate::snapshots::stream;
 use crate::storage::{Opened, SnapshotFiles};
 

@@ -24,6 +24,7 @@ use crate::memory_storage::MemoryStorage;
 use crate::pending::{Pending, Responder};
 use crate::raw::RawStateMachine;
 use crate::storage::Storage;
+use crate::time::after;
 
 mod backpressure;
 mod cluster;

@@ -181,7 +181,7 @@ impl<M: RawStateMachine + Clone> Node<M> {
     }
 
     fn handle_outcome(&mut self, done: ApplyOutcome<M>) {
-        self.inbox.extend(done.input);
+        self.inbox.extend(done.answer.map(EngineInput::Raft));
         self.inbox.extend(done.applied.map(EngineInput::Applied));
         if let Some(rest) = done.rest {
             self.works.push_front(rest);

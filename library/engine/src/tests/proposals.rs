@@ -122,7 +122,7 @@ impl Follower {
     /// Passes an input to the engine, and runs all resulting work.
     fn step(&mut self, input: EngineInput<Nothing>) {
         let mut inputs = vec![input];
-        while !inputs.is_empty() || crate::is_due(self.engine.deadline(), self.now) {
+        while !inputs.is_empty() || crate::time::is_due(self.engine.deadline(), self.now) {
             inputs
                 .drain(..)
                 .for_each(|input| self.engine.handle(self.now, input));
@@ -252,7 +252,7 @@ fn prefix_collision_changes_the_prefix() {
     assert!(!pending.is_ready());
     // The first rejection is lost.
     follower.receive(Body::ForwardRejected(next.number, Rejection::PrefixInUse));
-    follower.pass(RETRY);
+    follower.pass(crate::requests::RETRY);
     let [again, _] = follower.forwarded(["ours", "next"]);
     assert_ne!(prefix_of(again.number), prefix_of(ours.number));
 }

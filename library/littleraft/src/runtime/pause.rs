@@ -7,9 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use littleraft_core::{Backoff, Input};
+use littleraft_core::Input;
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{EngineInput, Pause, is_disk_full};
+use littleraft_engine::{Backoff, EngineInput, Pause, is_disk_full};
 
 use super::Runtime;
 use super::stop::lock;

@@ -164,7 +164,10 @@ fn report<M: RawStateMachine>(
     snapshots: &Arc<dyn SnapshotFiles>,
     done: ApplyOutcome<M>,
 ) {
-    let inputs = [done.input, done.applied.map(EngineInput::Applied)];
+    let inputs = [
+        done.answer.map(EngineInput::Raft),
+        done.applied.map(EngineInput::Applied),
+    ];
     inputs.into_iter().flatten().for_each(|it| runtime.push(it));
     match done.job {
         None => {}

@@ -12,10 +12,11 @@ use littleraft_engine::memory_storage::MemoryStorage;
 use littleraft_engine::raw::{InMemory, RawStateMachine};
 
 use super::{Violation, violation};
+use crate::builder::Builder;
 use crate::config::Config;
 use crate::raw::Encoding;
+use crate::replica::Replica;
 use crate::transport::Cluster;
-use crate::{Builder, Replica};
 
 const COMMITS: &str = "two replicas elect a leader and commit commands";
 const JOINS: &str = "a third replica joins and receives a snapshot";

@@ -450,7 +450,7 @@ impl<M: RawStateMachine> Replica<M> {
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
         }
-        self.inbox.extend(done.input);
+        self.inbox.extend(done.answer.map(EngineInput::Raft));
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));

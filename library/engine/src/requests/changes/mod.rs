@@ -9,10 +9,10 @@ use littleraft_core::{
 
 use self::open::PendingChange;
 use crate::error::MembersError;
-use crate::is_due;
 use crate::pending::Responder;
 use crate::requests::completions::Completions;
 use crate::requests::numbers::NumberGenerator;
+use crate::time::is_due;
 
 mod open;
 

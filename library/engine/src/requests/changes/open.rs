@@ -14,7 +14,8 @@ use littleraft_core::{
 use super::{ChangeRequest, Completions};
 use crate::error::{MembersError, Unavailable};
 use crate::pending::Wait;
-use crate::{RETRY, after};
+use crate::requests::RETRY;
+use crate::time::after;
 
 /// The time between the last attempt to propose a change and the request's deadline, which leaves
 /// time for the leader's response.

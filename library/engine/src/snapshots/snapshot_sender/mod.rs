@@ -22,8 +22,7 @@ use littleraft_core::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOu
 use littleraft_core::{Follower, LogId, MemberId};
 
 use self::window::Window;
-use crate::machine::applier::SourceRequest;
-use crate::snapshots::source::ChunkReader;
+use crate::snapshots::source::{ChunkReader, SourceRequest};
 
 /// How long a snapshot is kept for a follower that has become unreachable or has left the cluster,
 /// in nanoseconds. The transfer can resume if the follower reconnects within this time.

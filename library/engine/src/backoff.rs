@@ -1,6 +1,6 @@
 //! Exponential backoff.
 
-use core::time::Duration;
+use std::time::Duration;
 
 /// The delays between the attempts of an operation, which double up to a limit.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use littleraft_core::{Fetch, Input, MemberId, SnapshotMeta};
 use crate::corruption::Corruption;
 use crate::error::StorageError;
 use crate::event::Observer;
-use crate::inputs::EngineInput;
+use crate::inputs::{EngineInput, StoredChunk};
 use crate::raw::RawStateMachine;
 use crate::snapshots::stream::is_intact;
 use crate::storage::{LogReader, PartialSnapshot, SnapshotFiles};
@@ -24,17 +24,6 @@ pub enum FileWork {
     /// Release the resources of an unfinished snapshot. If its chunks were saved to disk, the
     /// transfer can still resume.
     PauseSnapshot,
-}
-
-/// The result of storing a snapshot chunk.
-#[derive(Debug)]
-pub struct StoredChunk {
-    /// The sender of the chunk.
-    pub from: MemberId,
-    /// The snapshot metadata.
-    pub base: SnapshotMeta,
-    /// The reply. It reports the snapshot as received once the whole file is durable.
-    pub reply: InstallSnapshotReply,
 }
 
 /// Executes [`FileWork`].
