@@ -173,7 +173,7 @@ pub struct Ping {
     #[n(6)]
     pub round_trip: u64,
     /// The highest latency that the sender would recently have had as the leader, in nanoseconds,
-    /// or `None` if it is not eligible to lead.
+    /// or `None` if it is not eligible to lead or is encoding a snapshot.
     #[n(7)]
     pub latency: Option<u64>,
 }

@@ -3,7 +3,7 @@
 //! A member's *latency* is the sum of its round trip to a majority, its sync lag and its apply lag.
 //! A member is *slow* if its median latency exceeds twice the maximum latency of another voter,
 //! which that voter reports in its pings. Because the median is compared with the maximum, members
-//! that are equally erratic do not trade leadership. All times are in nanoseconds.
+//! that are equally erratic rarely trade leadership. All times are in nanoseconds.
 
 mod links;
 mod samples;
@@ -51,13 +51,13 @@ pub(crate) struct Health {
     committed: u64,
     members_version: u64,
     no_transfer_before: u64,
-    backoff: Option<Backoff>,
+    backoff: Option<BackoffPeriod>,
 }
 
 /// The period in which a replica keeps reporting the latency that cost it the leadership, because
 /// it may be slow only while it leads.
 #[derive(Clone, Copy)]
-struct Backoff {
+struct BackoffPeriod {
     latency: u64,
     duration: u64,
     until: u64,
@@ -110,7 +110,7 @@ impl Health {
         self.committed = raft.committed();
         raft.step(now, Input::Slow(faster.is_some() || backoff.is_some()));
         let successor = faster.filter(|_| leads && now.monotonic >= self.no_transfer_before)?;
-        Some(self.yield_to(now, raft, successor))
+        Some(self.transfer(now, raft, successor, median))
     }
 
     fn limit_timeout(&self, now: Now, raft: &mut Raft) {
@@ -156,13 +156,13 @@ impl Health {
         raft.membership().may_lead(id) && (is_caught_up || raft.state() != State::Leader)
     }
 
-    fn yield_to(&mut self, now: Now, raft: &mut Raft, successor: ReplicaId) -> Event {
+    fn transfer(&mut self, now: Now, raft: &mut Raft, successor: ReplicaId, latency: u64) -> Event {
         let previous = self
             .backoff
             .filter(|last| now.monotonic < last.until + BACKOFF_MAX);
         let duration = previous.map_or(BACKOFF_MIN, |last| BACKOFF_MAX.min(2 * last.duration));
-        self.backoff = Some(Backoff {
-            latency: self.latency(raft, Samples::median),
+        self.backoff = Some(BackoffPeriod {
+            latency,
             duration,
             until: now.monotonic + duration,
         });
