@@ -7,8 +7,6 @@ use littleraft_core::{Config as RaftConfig, Leases, ReplicaId};
 use littleraft_engine::{ApplierConfig, EngineConfig};
 
 pub use littleraft_core::Timing;
-#[cfg(feature = "tls")]
-pub use littleraft_net::Certificates;
 #[cfg(feature = "net")]
 pub use littleraft_net::Tls;
 

@@ -27,7 +27,7 @@
 //! To read the source, start with the API in `endpoint.rs`. Messages are sent by `peers.rs`,
 //! `link.rs` and `writer.rs`, which connects with `dial.rs`. They are received by `acceptor.rs` and
 //! `reader.rs`, and `inbound.rs` limits the accepted connections. `hello.rs` and `frame.rs` encode
-//! the wire format, which `FORMAT.md` specifies. `stream.rs` wraps a socket, `tls.rs` encrypts it,
+//! the wire format, which `FORMAT.md` specifies. `stream.rs` wraps a socket, `tls/` encrypts it,
 //! and `platform.rs` contains the platform-specific code.
 
 #![forbid(unsafe_code)]
@@ -56,8 +56,6 @@ mod tls;
 #[cfg(not(feature = "tls"))]
 #[path = "no_tls.rs"]
 mod tls;
-#[cfg(feature = "tls")]
-pub mod trust;
 mod wake;
 mod writer;
 
@@ -68,8 +66,6 @@ pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;
 pub use options::Options;
 pub use shared::Handler;
-#[cfg(feature = "tls")]
-pub use tls::Certificates;
 pub use tls::Tls;
 
 /// Locks `mutex`, ignoring poisoning. This is safe because the protected data is valid after every

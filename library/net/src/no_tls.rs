@@ -1,4 +1,4 @@
-//! Replaces `tls.rs` when the `tls` feature is disabled. All types are uninhabited.
+//! Replaces `tls/` when the `tls` feature is disabled. All types are uninhabited.
 
 use std::convert::Infallible;
 use std::io;

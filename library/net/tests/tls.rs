@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_net::Tls;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use authority::{Authority, Issued, Side};
+use authority::{Authority, Issued};
 use common::*;
 
 /// A temporary directory for certificates, which is deleted on drop.
@@ -67,9 +70,7 @@ fn invalid_certificate_is_reported_on_both_sides() {
     let folder = Folder::new("refused");
     let ours = Authority::new(&folder.0.join("ours"));
     let theirs = Authority::new(&folder.0.join("theirs"));
-    let lost = ours.issue("lost");
     let good = tls(&ours.issue("good"), &ours);
-    let good = good.map(|it| it.refuse_revoked(ours.revoke(&[&lost])));
     let cases = [
         (
             None,
@@ -82,8 +83,8 @@ fn invalid_certificate_is_reported_on_both_sides() {
             "see its log for why it rejected",
         ),
         (
-            tls(&lost, &ours),
-            "Revoked; replace its certificate",
+            tls(&ours.own(), &ours),
+            "rustls does not support this kind",
             "see its log for why it rejected",
         ),
         (
@@ -103,24 +104,54 @@ fn invalid_certificate_is_reported_on_both_sides() {
     }
 }
 
-/// Many CAs do not issue certificates that are valid for both clients and servers.
 #[test]
-fn separate_client_and_server_certificates_work() {
-    let folder = Folder::new("directions");
+fn certificate_must_be_valid_for_the_dialed_host() {
+    let folder = Folder::new("host");
     let authority = Authority::new(&folder.0);
-    let for_servers = |name: &str| tls(&authority.issue_for(name, Side::Server), &authority);
-    let for_both = |name: &str| {
-        let client = authority.issue_for(&format!("{name}-client"), Side::Client);
-        for_servers(name).map(|it| it.dial_with(client.certificate, client.key))
-    };
-    let (one, two) = pair(for_both("one"), for_both("two"));
+    let elsewhere = authority.issue_with("elsewhere", |params| {
+        params.subject_alt_names.truncate(1);
+    });
+    let (one, two) = pair(
+        tls(&authority.issue("one"), &authority),
+        tls(&elsewhere, &authority),
+    );
     one.send(&two.address, read(1, 2, 1));
+    one.recorder.wait_rejection("not valid for name");
+}
+
+#[test]
+fn custom_configuration_must_authenticate_clients() {
+    let folder = Folder::new("custom");
+    let authority = Authority::new(&folder.0);
+    let own = authority.issue("own");
+    let (one, two) = pair(
+        tls(&own, &authority),
+        Some(without_client_auth(&own, &authority)),
+    );
     two.send(&one.address, read(2, 1, 1));
     one.recorder.wait_messages(1);
-    two.recorder.wait_messages(1);
-    let (three, four) = pair(for_servers("three"), for_servers("four"));
-    four.send(&three.address, read(4, 3, 1));
-    three.recorder.wait_rejection("replace its certificate");
+    one.send(&two.address, read(1, 2, 1));
+    two.recorder.wait_rejection("presented no certificate");
+    assert_eq!(two.recorder.with(|record| record.messages.len()), 0);
+}
+
+/// Returns a valid client configuration, and a server configuration that accepts any client.
+fn without_client_auth(own: &Issued, authority: &Authority) -> Tls {
+    let chain = || vec![CertificateDer::from_pem_file(&own.certificate).unwrap()];
+    let key = || PrivateKeyDer::from_pem_file(&own.key).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::from_pem_file(authority.certificate()));
+    #[allow(deprecated, reason = "the transport is built with this provider")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let client = ClientConfig::builder_with_provider(provider.clone());
+    let client = client.with_safe_default_protocol_versions().unwrap();
+    let client = client.with_root_certificates(roots);
+    let client = client.with_client_auth_cert(chain(), key()).unwrap();
+    let server = ServerConfig::builder_with_provider(provider);
+    let server = server.with_safe_default_protocol_versions().unwrap();
+    let server = server.with_no_client_auth();
+    let server = server.with_single_cert(chain(), key()).unwrap();
+    Tls::new(move || Ok(client.clone()), move || Ok(server.clone()))
 }
 
 #[test]
@@ -151,12 +182,9 @@ fn rotated_certificates_apply_to_new_connections() {
 }
 
 #[test]
-fn revocation_file_without_crl_is_rejected() {
-    let folder = Folder::new("revoked");
-    let ours = Authority::new(&folder.0);
-    let own = tls(&ours.issue("own"), &ours);
-    let wrong = own.map(|tls| tls.refuse_revoked(ours.certificate()));
+fn unreadable_file_is_reported_at_startup() {
+    let tls = Tls::from_files("own.pem", "own.key", "missing.pem");
     let handler = Arc::new(Recorder::default());
-    let error = listen().secured_by(wrong).start(handler).unwrap_err();
-    assert!(error.to_string().contains("contains no CRL"), "{error}");
+    let error = listen().secured_by(Some(tls)).start(handler).unwrap_err();
+    assert!(error.to_string().contains("missing.pem"), "{error}");
 }

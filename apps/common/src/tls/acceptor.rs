@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use littleraft_net::trust::provider;
 use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::{ServerConfig, server};
 
+use super::trust::provider;
 use super::{
     ClientTlsOptions, Files, HANDSHAKE, Io, LoadError, PEER_PROTOCOL, PeerTlsOptions, ServerTls,
     TlsError,

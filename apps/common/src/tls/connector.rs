@@ -9,12 +9,13 @@ use std::task::{Context, Poll};
 use axum::http::uri::{Authority, Uri};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use littleraft_net::trust::{Trust, pem, provider};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use super::client::ClientTls;
+use super::trust::provider;
 use super::{Io, LoadError, TlsError};
 
 /// Connects to the client ports of replicas. The default connector uses no TLS.
@@ -66,22 +67,15 @@ impl Connector {
     }
 
     fn load(&self, trusted: &Path) -> Result<ClientConfig, LoadError> {
-        let trust = Trust {
-            authorities: pem::certificates(trusted)?,
-            ..Trust::default()
+        let identity = self.identity.as_ref();
+        let tls = ClientTls {
+            identity: identity.map(|(certificate, key)| (certificate.as_path(), key.as_path())),
+            trusted,
+            revoked: None,
+            condition: None,
+            provider: provider(),
         };
-        let (verifier, path) = (trust.in_servers(), trusted.into());
-        let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;
-        let builder = ClientConfig::builder_with_provider(provider().into())
-            .with_safe_default_protocol_versions()
-            .expect("the provider should have cipher suites")
-            .dangerous()
-            .with_custom_certificate_verifier(verifier);
-        let Some((path, key)) = self.identity.clone() else {
-            return Ok(builder.with_no_client_auth());
-        };
-        let config = builder.with_client_auth_cert(pem::certificates(&path)?, pem::key(&key)?);
-        config.map_err(|reason| LoadError::Own { path, reason })
+        tls.load()
     }
 }
 

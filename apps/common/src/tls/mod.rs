@@ -2,8 +2,11 @@
 //! read for each connection, so certificates can be rotated without a restart.
 
 mod acceptor;
+mod client;
 mod connector;
+mod peer;
 mod server;
+pub mod trust;
 
 use std::io;
 use std::path::PathBuf;
@@ -14,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use self::acceptor::Acceptor;
 pub use self::connector::Connector;
+pub use self::peer::PeerTls;
 pub use self::server::{HANDSHAKE, LoadError, ServerTls};
 
 /// The ALPN protocol with which a replica connects to the client port of another replica. Such a
@@ -100,11 +104,21 @@ impl PeerTlsOptions {
     /// Returns the configuration of the Raft transport, or `None` if TLS is disabled.
     pub(crate) fn transport(&self) -> Option<Tls> {
         let files = self.files()?;
-        Some(Tls::from_files(
-            files.certificate,
-            files.key,
-            files.trusted?,
-        ))
+        let identity = (files.certificate, files.key);
+        // Replicas need no older version than TLS 1.3.
+        let mut provider = trust::provider();
+        provider
+            .cipher_suites
+            .retain(|suite| suite.tls13().is_some());
+        let tls = PeerTls {
+            server: identity.clone(),
+            client: identity,
+            trusted: files.trusted?,
+            revoked: None,
+            condition: None,
+            provider,
+        };
+        Some(tls.into())
     }
 
     fn files(&self) -> Option<Files> {

@@ -1,12 +1,13 @@
-//! Loads the TLS configuration of a client port.
+//! Loads the TLS configuration of a port.
 
 use std::path::{Path, PathBuf};
 
-use littleraft_net::trust::pem::{FileError, certificates, key, revoked};
-use littleraft_net::trust::{Condition, Trust, unsupported_hint};
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::server::VerifierBuilderError;
 use tokio_rustls::rustls::{Error, ServerConfig};
+
+use super::trust::pem::{FileError, certificates, key, revoked};
+use super::trust::{Condition, Trust, unsupported_hint};
 
 /// The first byte of a TLS handshake.
 pub const HANDSHAKE: u8 = 22;
@@ -71,6 +72,7 @@ impl ServerTls<'_> {
                     authorities: certificates(path)?,
                     revoked: self.revoked.map(revoked).transpose()?.unwrap_or_default(),
                     condition: self.condition,
+                    server_name: None,
                 };
                 let (verifier, path) = (trust.in_clients(), path.into());
                 let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;

@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use littleraft_net::trust::pem;
+use apps_common::tls::trust::pem;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-use super::{ClientPort, PeerCertificateArgs, peer_certificates};
+use super::{ClientPort, PeerCertificateArgs, auto_tls};
 
 /// The certificates configured by one flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,10 +21,9 @@ impl CertificateSource {
     /// Returns the certificates that a new connection would use. Returns an empty list if the file
     /// is unreadable, because that error is already reported for each connection.
     pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
-        let made = || CertificateDer::from_pem_slice(&peer_certificates::make().ok()?.own).ok();
         match &self.file {
             Some(file) => pem::certificates(file).unwrap_or_default(),
-            None => Vec::from_iter(made()),
+            None => Vec::from_iter(auto_tls::generate().map(|generated| generated.own)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! TLS versions and cipher suites for client and peer traffic.
 
+use apps_common::tls::trust::provider;
 use clap::{Args, ValueEnum};
-use littleraft_net::trust::provider;
 use tokio_rustls::rustls::SupportedCipherSuite;
 
 use super::{ConfigError, listed};

@@ -16,6 +16,7 @@ mod addresses;
 mod advertised;
 mod allowed_names;
 mod auth_token;
+mod auto_tls;
 mod certificates;
 mod certificates_in_use;
 mod ciphers;
@@ -367,8 +368,7 @@ impl Config {
         }
         let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
-        let peer_tls = peer_tls(listens[0], args)?;
-        let peer_tls = peer_tls.map(|tls| tls.cipher_suites(&cipher_suites[..]));
+        let peer_tls = peer_tls(listens[0], args, &cipher_suites)?;
         check_schemes(
             &listens,
             if is_initialized {
@@ -459,10 +459,15 @@ impl Config {
 }
 
 /// Returns the peer TLS configuration if the peer URL uses TLS.
-fn peer_tls(listens: &str, args: &ServeArgs) -> Result<Option<Tls>, ConfigError> {
+fn peer_tls(
+    listens: &str,
+    args: &ServeArgs,
+    cipher_suites: &[u16],
+) -> Result<Option<Tls>, ConfigError> {
     let flag = "--listen-peer-urls";
     args.peer_certificates.check()?;
-    match (parse(flag, listens)?.is_tls, args.peer_certificates.tls()) {
+    let tls = args.peer_certificates.tls(cipher_suites);
+    match (parse(flag, listens)?.is_tls, tls) {
         (true, None) => Err(ConfigError::NoCertificate {
             flag,
             url: listens.into(),

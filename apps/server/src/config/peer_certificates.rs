@@ -1,16 +1,14 @@
 //! TLS flags for the peer port, named as in etcd.
 
-use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use apps_common::tls::PeerTls;
+use apps_common::tls::trust::{Condition, provider_with};
 use clap::{ArgAction, Args};
-use littleraft::config::{Certificates, Tls};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, Error, IsCa, KeyPair, PKCS_ED25519,
-};
-use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
+use littleraft::config::Tls;
 
-use super::{AllowedNames, ConfigError};
+use super::{AllowedNames, ConfigError, auto_tls};
 
 /// The certificates for https:// peer URLs.
 #[derive(Args, Clone, Debug)]
@@ -72,53 +70,31 @@ impl PeerCertificateArgs {
     }
 
     /// Returns the TLS configuration, or `None` if the flags do not enable TLS.
-    pub(super) fn tls(&self) -> Option<Tls> {
-        let (own, key) = (&self.peer_cert_file, &self.peer_key_file);
-        let tls = match (own, key, &self.peer_trusted_ca_file) {
-            (Some(own), Some(key), Some(trusted)) => Tls::from_files(own, key, trusted),
-            _ if self.peer_auto_tls => unauthenticated_tls(),
-            _ => return None,
+    pub(super) fn tls(&self, cipher_suites: &[u16]) -> Option<Tls> {
+        let provider = provider_with(cipher_suites);
+        let server = self.peer_cert_file.clone().zip(self.peer_key_file.clone());
+        let (Some(server), Some(trusted)) = (server, self.peer_trusted_ca_file.clone()) else {
+            return self.peer_auto_tls.then(|| auto_tls::tls(provider));
         };
-        let tls = match (&self.peer_client_cert_file, &self.peer_client_key_file) {
-            (Some(own), Some(key)) => tls.dial_with(own, key),
-            _ => tls,
+        let client = self
+            .peer_client_cert_file
+            .clone()
+            .zip(self.peer_client_key_file.clone());
+        let tls = PeerTls {
+            client: client.unwrap_or_else(|| server.clone()),
+            server,
+            trusted,
+            revoked: self.peer_crl_file.clone(),
+            condition: self.condition(),
+            provider,
         };
+        Some(tls.into())
+    }
+
+    fn condition(&self) -> Option<Condition> {
         let common = self.peer_cert_allowed_cn.clone().map(AllowedNames::Common);
         let hosts = self.peer_cert_allowed_hostname.clone();
-        let tls = match common.or(hosts.map(AllowedNames::Hosts)) {
-            Some(names) => tls.only_if(move |certificate| names.allow(certificate)),
-            None => tls,
-        };
-        Some(match &self.peer_crl_file {
-            Some(list) => tls.refuse_revoked(list),
-            None => tls,
-        })
+        let names = common.or(hosts.map(AllowedNames::Hosts))?;
+        Some(Arc::new(move |certificate| names.allow(certificate)))
     }
-}
-
-/// Returns certificates signed by a CA with a publicly known key. They provide encryption but no
-/// authentication.
-fn unauthenticated_tls() -> Tls {
-    Tls::new(|| make().map_err(io::Error::other)).for_name(NAME)
-}
-
-/// The server name in these certificates, regardless of the member's address.
-const NAME: &str = "little-raft";
-/// The PKCS #8 prefix of a 32-byte Ed25519 key.
-const ED25519: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-
-/// Generates the certificates for `--peer-auto-tls`.
-pub(super) fn make() -> Result<Certificates, Error> {
-    let known = PrivatePkcs8KeyDer::from([ED25519, &[0; 32]].concat());
-    let known = KeyPair::from_pkcs8_der_and_sign_algo(&known, &PKCS_ED25519)?;
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, known)?;
-    let key = KeyPair::generate()?;
-    let own = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &authority)?;
-    Ok(Certificates {
-        own: own.pem().into(),
-        key: key.serialize_pem().into(),
-        authorities: authority.pem().into(),
-    })
 }

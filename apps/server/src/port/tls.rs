@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use apps_common::tls::trust::{Condition, provider_with, unsupported_hint};
 use apps_common::tls::{HANDSHAKE, LoadError, ServerTls};
-use littleraft_net::trust::{Condition, provider_with, unsupported_hint};
 use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio_rustls::TlsAcceptor;

@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use littleraft_net::trust::pem::{certificates, key};
-use littleraft_net::trust::{Trust, provider_with};
+use apps_common::tls::trust::pem::{certificates, key};
+use apps_common::tls::trust::{Trust, provider_with};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -222,6 +222,21 @@ fn only_clients_with_allowed_common_names_are_accepted() {
     let server = Server::ours_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
     let gets_in = |name| site.gets_in(&server.client_url, &site.authority.issue(name), AES);
     assert_eq!(["bob", "root"].map(gets_in), [true, false]);
+}
+
+#[test]
+fn revoked_peer_is_rejected() {
+    let site = Site::new();
+    let lost = site.authority.issue("lost");
+    let list = site.authority.revoke(&[&lost]);
+    let flags = site.flags(&[&format!("--peer-crl-file={}", list.display())]);
+    let server = Server::ours_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+    wait_for(&site, &server.client_url, &site.own);
+    let peer = server.flag("--listen-peer-urls");
+    assert_eq!(
+        [&site.own, &lost].map(|own| site.gets_in(&peer, own, AES)),
+        [true, false]
+    );
 }
 
 #[test]

@@ -233,8 +233,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// # }
     /// ```
     #[cfg(feature = "net")]
-    pub fn tls(mut self, certificates: Tls) -> Self {
-        self.tls = Some(certificates);
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(tls);
         self
     }
 

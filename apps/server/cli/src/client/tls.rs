@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use apps_common::tls::trust::pem::{FileError, certificates, key};
+use apps_common::tls::trust::{Trust, provider};
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
-use littleraft_net::trust::pem::{FileError, certificates, key};
-use littleraft_net::trust::{Trust, provider};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

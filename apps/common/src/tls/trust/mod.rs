@@ -1,4 +1,4 @@
-//! Certificate verification, shared by replicas, the server's client port and its command-line
+//! Certificate verification as in etcd, for the peer port, the client ports and the command-line
 //! tools.
 
 mod ca_flag;
@@ -7,13 +7,17 @@ pub mod pem;
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, ServerName, UnixTime,
+};
+use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
@@ -31,6 +35,8 @@ pub struct Trust {
     pub revoked: Vec<CertificateRevocationListDer<'static>>,
     /// An additional check that the certificate must pass.
     pub condition: Option<Condition>,
+    /// The name that a server's certificate must be valid for, instead of the dialed host.
+    pub server_name: Option<ServerName<'static>>,
 }
 
 impl Trust {
@@ -44,8 +50,11 @@ impl Trust {
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
-        let condition = self.condition;
-        Ok(Arc::new(Verifier { usual, condition }))
+        Ok(Arc::new(Verifier {
+            usual,
+            condition: self.condition,
+            server_name: self.server_name,
+        }))
     }
 
     /// Returns a verifier for server certificates.
@@ -58,8 +67,11 @@ impl Trust {
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
-        let condition = self.condition;
-        Ok(Arc::new(Verifier { usual, condition }))
+        Ok(Arc::new(Verifier {
+            usual,
+            condition: self.condition,
+            server_name: self.server_name,
+        }))
     }
 }
 
@@ -97,6 +109,7 @@ fn roots(authorities: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
 struct Verifier<V: ?Sized> {
     usual: Arc<V>,
     condition: Option<Condition>,
+    server_name: Option<ServerName<'static>>,
 }
 
 impl<V: ?Sized> Verifier<V> {
@@ -166,6 +179,7 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let (usual, cleared) = (&self.usual, ca_flag::cleared(own));
+        let name = self.server_name.as_ref().unwrap_or(name);
         let verified =
             usual.verify_server_cert(&cleared, intermediates, name, ocsp_response, now)?;
         self.check_condition(own).map(|()| verified)
@@ -195,16 +209,16 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
 }
 
 /// Returns a hint if `error` may be caused by a certificate or key that other TLS libraries accept.
-pub fn unsupported_hint(error: &rustls::Error) -> Option<&'static str> {
-    use rustls::CertificateError::{
+pub fn unsupported_hint(error: &Error) -> Option<&'static str> {
+    use tokio_rustls::rustls::CertificateError::{
         Other, UnsupportedSignatureAlgorithmContext,
         UnsupportedSignatureAlgorithmForPublicKeyContext,
     };
 
     let is_unsupported = matches!(
         error,
-        rustls::Error::General(_)
-            | rustls::Error::InvalidCertificate(
+        Error::General(_)
+            | Error::InvalidCertificate(
                 Other(_)
                     | UnsupportedSignatureAlgorithmContext { .. }
                     | UnsupportedSignatureAlgorithmForPublicKeyContext { .. }

@@ -8,8 +8,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
 
@@ -113,10 +113,10 @@ fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
 #[cfg(test)]
 mod tests {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-    use rustls::pki_types::UnixTime;
+    use tokio_rustls::rustls::pki_types::UnixTime;
 
     use super::*;
-    use crate::trust::Trust;
+    use crate::tls::trust::Trust;
 
     fn params(name: &str, is_ca: IsCa) -> (CertificateParams, KeyPair) {
         let mut params = CertificateParams::default();

@@ -1,0 +1,151 @@
+//! TLS on the peer port, with etcd's certificate options.
+
+use std::io;
+use std::path::PathBuf;
+
+use littleraft::config::Tls;
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
+
+use super::client::ClientTls;
+use super::trust::Condition;
+use super::{LoadError, ServerTls};
+
+/// The TLS settings of the Raft transport. The files are read for each connection, and all checks
+/// apply to both incoming and outgoing connections.
+#[derive(Clone)]
+pub struct PeerTls {
+    /// The certificate chain and private key for incoming connections.
+    pub server: (PathBuf, PathBuf),
+    /// The certificate chain and private key for outgoing connections. They may differ from
+    /// `server`, because many CAs issue a certificate for only one role.
+    pub client: (PathBuf, PathBuf),
+    /// The CA certificates for verifying peers.
+    pub trusted: PathBuf,
+    /// The revocation list for peer certificates.
+    pub revoked: Option<PathBuf>,
+    /// An additional check of peer certificates.
+    pub condition: Option<Condition>,
+    /// The crypto provider, which determines the TLS versions and cipher suites.
+    pub provider: CryptoProvider,
+}
+
+impl PeerTls {
+    fn client_config(&self) -> Result<ClientConfig, LoadError> {
+        let tls = ClientTls {
+            identity: Some((&self.client.0, &self.client.1)),
+            trusted: &self.trusted,
+            revoked: self.revoked.as_deref(),
+            condition: self.condition.clone(),
+            provider: self.provider.clone(),
+        };
+        tls.load()
+    }
+
+    fn server_config(&self) -> Result<ServerConfig, LoadError> {
+        let tls = ServerTls {
+            certificate: &self.server.0,
+            key: &self.server.1,
+            trusted: Some(&self.trusted),
+            revoked: self.revoked.as_deref(),
+            condition: self.condition.clone(),
+            provider: self.provider.clone(),
+        };
+        tls.load()
+    }
+}
+
+impl From<PeerTls> for Tls {
+    fn from(client: PeerTls) -> Self {
+        let server = client.clone();
+        Self::new(
+            move || client.client_config().map_err(io::Error::other),
+            move || server.server_config().map_err(io::Error::other),
+        )
+    }
+}
+
+#[cfg(test)]
+#[path = "../../../../library/net/tests/authority/mod.rs"]
+mod authority;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::authority::{Authority, Issued, Side};
+    use super::*;
+    use crate::tls::trust::{pem, provider};
+
+    fn peer(server: &Issued, client: &Issued, authority: &Authority) -> PeerTls {
+        PeerTls {
+            server: (server.certificate.clone(), server.key.clone()),
+            client: (client.certificate.clone(), client.key.clone()),
+            trusted: authority.certificate(),
+            revoked: None,
+            condition: None,
+            provider: provider(),
+        }
+    }
+
+    /// Performs a handshake, and returns the error of the side that rejects the other.
+    async fn handshake(dialer: &PeerTls, acceptor: &PeerTls) -> Result<(), String> {
+        let (near, far) = tokio::io::duplex(64 << 10);
+        let connector = TlsConnector::from(Arc::new(dialer.client_config().unwrap()));
+        let acceptor = TlsAcceptor::from(Arc::new(acceptor.server_config().unwrap()));
+        let connecting = connector.connect("localhost".try_into().unwrap(), near);
+        let (dialed, accepted) = tokio::join!(connecting, acceptor.accept(far));
+        dialed
+            .and(accepted)
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn revoked_and_disallowed_peers_are_rejected_in_both_directions() {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new(dir.path());
+        let [good, lost, other] = ["good", "lost", "other"].map(|name| authority.issue(name));
+        let disallowed = pem::certificates(&other.certificate).unwrap().remove(0);
+        let strict = PeerTls {
+            revoked: Some(authority.revoke(&[&lost])),
+            condition: Some(Arc::new(move |der| *der != *disallowed)),
+            ..peer(&good, &good, &authority)
+        };
+        assert_eq!(handshake(&strict, &strict).await, Ok(()));
+        for (bad, reason) in [(lost, "Revoked"), (other, "ApplicationVerificationFailure")] {
+            let bad = peer(&bad, &bad, &authority);
+            for (dialer, acceptor) in [(&strict, &bad), (&bad, &strict)] {
+                let error = handshake(dialer, acceptor).await.unwrap_err();
+                assert!(error.contains(reason), "{error}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn separate_client_and_server_certificates_work() {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new(dir.path());
+        let server = authority.issue_for("server", Side::Server);
+        let client = authority.issue_for("client", Side::Client);
+        let separate = peer(&server, &client, &authority);
+        assert_eq!(handshake(&separate, &separate).await, Ok(()));
+        let only_server = peer(&server, &server, &authority);
+        assert!(handshake(&only_server, &separate).await.is_err());
+    }
+
+    #[test]
+    fn revocation_file_without_crl_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new(dir.path());
+        let own = authority.issue("own");
+        let wrong = PeerTls {
+            revoked: Some(authority.certificate()),
+            ..peer(&own, &own, &authority)
+        };
+        assert!(matches!(wrong.client_config(), Err(LoadError::File(_))));
+        assert!(matches!(wrong.server_config(), Err(LoadError::File(_))));
+    }
+}

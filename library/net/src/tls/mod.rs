@@ -1,0 +1,260 @@
+//! Mutual TLS between replicas.
+//!
+//! A connection carries messages in one direction, so its two sides use different types. The dialer
+//! has a [`Session`], which encrypts data written by any of its threads. The acceptor has a
+//! stream, which a single thread reads like a socket.
+
+mod files;
+
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rustls::pki_types::ServerName;
+use rustls::{
+    CertificateError, ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection,
+    StreamOwned,
+};
+
+use self::files::Files;
+use crate::Reason;
+use crate::error::Failure;
+use crate::stream::Stream;
+
+/// The TLS configuration with which replicas authenticate each other. Anyone who holds an accepted
+/// certificate can impersonate any member.
+///
+/// The configuration is loaded for each new connection, so certificates can be rotated while a
+/// replica is running. Existing connections are not affected.
+#[derive(Clone)]
+pub struct Tls {
+    client: Arc<dyn Fn() -> io::Result<ClientConfig> + Send + Sync>,
+    server: Arc<dyn Fn() -> io::Result<ServerConfig> + Send + Sync>,
+}
+
+impl Tls {
+    /// Uses mutual TLS 1.3 with the replica's certificate chain, its private key and the trusted CA
+    /// certificates, which are PEM files.
+    ///
+    /// The certificate must be valid for both clients and servers, and for the host name or IP
+    /// address that peers dial. It must not be a CA certificate (`CA:TRUE`). Revocation is not
+    /// checked.
+    pub fn from_files(
+        own: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        authorities: impl Into<PathBuf>,
+    ) -> Self {
+        let client = Files {
+            own: own.into(),
+            key: key.into(),
+            authorities: authorities.into(),
+        };
+        let server = client.clone();
+        Self::new(move || client.client(), move || server.server())
+    }
+
+    /// Uses your own [rustls](https://docs.rs/rustls/0.23) configurations. `client` is called for
+    /// each outgoing connection, and `server` for each incoming one. To use a fixed configuration,
+    /// return a clone of it.
+    ///
+    /// # Security
+    /// The transport only ensures that each peer presents a certificate, and passes the dialed host
+    /// to the client's verifier. The configurations are responsible for all other checks: the
+    /// issuer, names, expiry and revocation of certificates, TLS versions and cipher suites. Trust
+    /// only a CA that is dedicated to the cluster, because the server accepts messages from every
+    /// client that its verifier accepts.
+    pub fn new(
+        client: impl Fn() -> io::Result<ClientConfig> + Send + Sync + 'static,
+        server: impl Fn() -> io::Result<ServerConfig> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            client: Arc::new(client),
+            server: Arc::new(server),
+        }
+    }
+
+    /// Checks that both configurations can be loaded.
+    ///
+    /// # Errors
+    /// Returns an error that describes why one of them is unusable.
+    pub fn check(&self) -> io::Result<()> {
+        (self.server)().map_err(unusable)?;
+        (self.client)().map_err(unusable)?;
+        Ok(())
+    }
+
+    /// Performs the client side of the TLS handshake with the peer at `address` (`host:port`).
+    ///
+    /// The `greeting` is sent together with the last handshake message. A separate write could fail
+    /// if the peer rejects this replica, and would hide the alert that explains why.
+    pub(crate) fn connect(
+        &self,
+        address: &str,
+        mut stream: &Stream,
+        greeting: &[u8],
+    ) -> Result<Session, Failure> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let name = name.map_err(|error| Reason::Tls(error.to_string()))?;
+        let config = (self.client)().map_err(unusable)?.into();
+        let mut connection = ClientConnection::new(config, name).map_err(unusable)?;
+        // No limit is needed, because `seal` always drains the buffer.
+        connection.set_buffer_limit(None);
+        connection.writer().write_all(greeting)?;
+        match connection.complete_io(&mut stream) {
+            Ok(_) => Ok(Session(connection)),
+            Err(error) if is_closed(&error) => Err(Reason::Tls(CLOSED.into()).into()),
+            Err(error) => Err(explained(error).into()),
+        }
+    }
+
+    /// Performs the server side of the TLS handshake, and returns the plaintext view of `stream`.
+    pub(crate) fn accept<'a>(
+        &self,
+        mut stream: &'a Stream,
+    ) -> Result<StreamOwned<ServerConnection, &'a Stream>, Failure> {
+        let mut config = (self.server)().map_err(unusable)?;
+        // Connections are long-lived, so resuming sessions is not worth the tickets.
+        config.send_tls13_tickets = 0;
+        let mut connection = ServerConnection::new(config.into()).map_err(unusable)?;
+        connection.complete_io(&mut stream).map_err(explained)?;
+        if connection.peer_certificates().is_none() {
+            return Err(Reason::Tls(ANONYMOUS.into()).into());
+        }
+        Ok(StreamOwned::new(connection, stream))
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Tls")
+    }
+}
+
+/// The error kind of TLS errors, which [`Failure`] treats as rejections.
+const TLS_ERROR: ErrorKind = ErrorKind::InvalidData;
+
+/// A replica without TLS closes the connection without a reply.
+const CLOSED: &str = "connection closed by peer; enable TLS on all replicas or on none";
+
+const ANONYMOUS: &str =
+    "the peer presented no certificate; require one in the server configuration";
+
+fn is_closed(error: &io::Error) -> bool {
+    [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset].contains(&error.kind())
+}
+
+fn unusable(error: impl fmt::Display) -> io::Error {
+    let text = format!("cannot use this replica's certificates: {error}");
+    io::Error::new(TLS_ERROR, text)
+}
+
+/// Adds a hint to a TLS error, if one applies.
+fn explained(error: io::Error) -> io::Error {
+    let error = match error.downcast::<Error>() {
+        Ok(error) => error,
+        Err(other) => return other,
+    };
+    let advice = match &error {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "; its certificate must be signed by a CA that this replica trusts"
+        }
+        Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
+            "; its certificate is not allowed by this replica"
+        }
+        Error::InvalidCertificate(
+            CertificateError::Other(_)
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => "; replace its certificate, because rustls does not support this kind",
+        Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
+            "; replace its certificate"
+        }
+        Error::AlertReceived(_) => "; see its log for why it rejected this replica's certificate",
+        Error::InvalidMessage(_) => "; enable TLS on all replicas or on none",
+        _ => "",
+    };
+    io::Error::new(TLS_ERROR, format!("{error}{advice}"))
+}
+
+/// The TLS state of a dialed connection.
+#[derive(Debug)]
+pub(crate) struct Session(ClientConnection);
+
+impl Session {
+    /// Encrypts `bytes`. The results must be sent in call order.
+    pub(crate) fn seal(&mut self, bytes: &[u8]) -> Bytes {
+        // Each 16 KiB record adds 22 bytes of overhead.
+        let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 512 + 64);
+        let taken = self.0.writer().write_all(bytes);
+        taken.expect("buffer should be unlimited");
+        while self.0.wants_write() {
+            let written = self.0.write_tls(&mut sealed);
+            written.expect("writing to a Vec should not fail");
+        }
+        sealed.into()
+    }
+
+    /// Returns a reader for the acceptor's reply, which is the only data that a dialer decrypts.
+    pub(crate) fn reader<'a>(&'a mut self, stream: &'a Stream) -> impl Read + 'a {
+        Decrypting(&mut self.0, stream)
+    }
+}
+
+struct Decrypting<'a>(&'a mut ClientConnection, &'a Stream);
+
+impl Read for Decrypting<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // In TLS 1.3, the rejection of a client certificate arrives after the handshake.
+        let mut plaintext = rustls::Stream::new(self.0, &mut self.1);
+        plaintext.read(buffer).map_err(explained)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+    use std::time::{Duration, Instant};
+    use std::{fs, thread};
+
+    use super::*;
+
+    /// A session updates its keys after several million messages. It must not depend on a response,
+    /// because the dialer decrypts nothing after the handshake.
+    #[test]
+    fn key_update_needs_no_response() {
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
+        let made = made.unwrap();
+        let name = format!("little-raft-key-update-{}.pem", std::process::id());
+        let file = std::env::temp_dir().join(name);
+        fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+        let tls = Tls::from_files(&file, &file, &file);
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let acceptor = thread::spawn({
+            let tls = tls.clone();
+            move || {
+                let (stream, _) = listener.accept().unwrap();
+                let stream = Stream::new(stream).unwrap();
+                stream.set_deadline(Instant::now() + Duration::from_secs(20));
+                let mut channel = tls.accept(&stream).expect("handshake should succeed");
+                let mut received = [0; 6];
+                channel.read_exact(&mut received[..3]).unwrap();
+                channel.write_all(b"!").unwrap();
+                channel.read_exact(&mut received[3..]).unwrap();
+                received
+            }
+        });
+        let stream = Stream::new(TcpStream::connect(address).unwrap()).unwrap();
+        stream.set_deadline(Instant::now() + Duration::from_secs(20));
+        let mut session = tls.connect("localhost:1", &stream, b"one").unwrap();
+        session.reader(&stream).read_exact(&mut [0]).unwrap();
+        session.0.refresh_traffic_keys().unwrap();
+        let sealed = session.seal(b"two");
+        (&stream).write_all(&sealed).unwrap();
+        assert_eq!(&acceptor.join().unwrap(), b"onetwo");
+        fs::remove_file(file).unwrap();
+    }
+}
