@@ -7,7 +7,6 @@ use std::io::{self, Write, stdout};
 use std::path::{Path, PathBuf};
 
 use littleraft::membership::ReplicaId;
-use littleraft::membership::ReplicaId;
 use littleraft_archive::args::KeyArgs;
 use littleraft_archive::{Archive, ArchiveError, Staging};
 use littleraft_tools::recover::{Survivor, inspect_cluster};
