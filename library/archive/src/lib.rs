@@ -20,6 +20,8 @@
 //! To read the source, start with `FORMAT.md`, followed by `write/writer.rs` for archiving and
 //! `read/replay.rs` for recovery.
 
+#![warn(missing_debug_implementations)]
+
 mod archive;
 #[cfg(feature = "clap")]
 pub mod args;

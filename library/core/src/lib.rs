@@ -19,6 +19,7 @@
 //! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
 //! voter that is not a witness.
 
+#![warn(missing_debug_implementations)]
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -27,6 +28,7 @@ extern crate alloc;
 mod chunks;
 pub mod codec;
 mod config;
+mod debug;
 mod disk;
 mod extensions;
 mod figure2;

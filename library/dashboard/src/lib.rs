@@ -28,6 +28,8 @@
 //! combines the reports of all members into [`frame`]s, and `live/http` streams these to the browser.
 //! The front end is in the `web` directory, and needs no build step.
 
+#![warn(missing_debug_implementations)]
+
 pub mod frame;
 
 #[cfg(feature = "serve")]

@@ -54,6 +54,8 @@ pub enum EngineInput<M: RawStateMachine> {
     Raft(Input),
 }
 
+littleraft_core::impl_debug!(EngineInput<M: RawStateMachine>);
+
 impl<M: RawStateMachine> EngineInput<M> {
     /// Creates the input for a received message.
     pub fn message(message: Box<Message>) -> Self {
@@ -95,6 +97,7 @@ pub struct StoredChunk {
 }
 
 /// A request to transfer leadership.
+#[derive(Debug)]
 pub struct TransferRequest {
     /// The target, or `None` for the voter with the most up-to-date log.
     pub to: Option<ReplicaId>,

@@ -13,6 +13,8 @@
 //! applies entries, `snapshots` transfers snapshots, `startup` restores the stored state,
 //! `join` finds the cluster, `addresses` locates the peers, and `telemetry` produces events.
 
+#![warn(missing_debug_implementations)]
+
 pub mod context;
 pub mod encoding;
 pub mod error;

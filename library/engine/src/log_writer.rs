@@ -24,6 +24,8 @@ pub struct LogWriter {
     low: bool,
 }
 
+littleraft_core::impl_debug!(LogWriter);
+
 /// The result of an append.
 #[derive(Debug, Default)]
 pub struct LogOutcome {

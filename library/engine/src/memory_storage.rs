@@ -19,6 +19,8 @@ pub struct MemoryStorage {
     disk: Arc<Mutex<Disk>>,
 }
 
+littleraft_core::impl_debug!(MemoryStorage);
+
 #[derive(Default)]
 struct Disk {
     identity: Option<Identity>,

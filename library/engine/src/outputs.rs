@@ -36,6 +36,8 @@ pub struct EngineOutputs<M: RawStateMachine> {
     pub stop: Option<StopReason>,
 }
 
+littleraft_core::impl_debug!(EngineOutputs<M: RawStateMachine> { messages, events, stop });
+
 impl<M: RawStateMachine> Default for EngineOutputs<M> {
     fn default() -> Self {
         Self {

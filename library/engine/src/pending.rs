@@ -236,6 +236,7 @@ enum SlotState<V> {
 }
 
 /// The task or thread that is waiting for a result.
+#[derive(Debug)]
 pub enum Wakeup {
     /// No caller is waiting yet.
     Nobody,

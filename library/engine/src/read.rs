@@ -14,6 +14,8 @@ pub struct ClosureRead<F, T> {
     pub answer: Responder<T, ReadError>,
 }
 
+littleraft_core::impl_debug!(ClosureRead<F, T>);
+
 impl<M, T: Send + 'static, F: FnOnce(&M, u64) -> T + Send> ReadTask<M> for ClosureRead<F, T> {
     fn run(self: Box<Self>, machine: &M, applied: u64) {
         let Self { read_fn, answer } = *self;

@@ -153,6 +153,8 @@ pub struct PartialSnapshot {
     pub checksum: u32,
 }
 
+littleraft_core::impl_debug!(PartialSnapshot { length, checksum });
+
 impl PartialSnapshot {
     /// Creates a transfer that has received no data yet.
     pub fn begin(sink: Box<dyn SnapshotSink>) -> Self {

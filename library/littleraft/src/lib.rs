@@ -78,6 +78,8 @@
 //! drives the state machine. This crate adds the public API, the threads and the files: start with
 //! `replica.rs` and `builder/mod.rs`, and then read `lifecycle/mod.rs` and `runtime/mod.rs`.
 
+#![warn(missing_debug_implementations)]
+
 pub mod config;
 pub mod error;
 #[doc(hidden)]

@@ -30,6 +30,7 @@
 //! the wire format, which `FORMAT.md` specifies. `stream.rs` wraps a socket, `tls/` encrypts it,
 //! and `platform.rs` contains the platform-specific code.
 
+#![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
 mod acceptor;

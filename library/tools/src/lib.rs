@@ -5,6 +5,8 @@
 //! - [`inspect`] reads the identity of a replica that has not started.
 //! - [`replay`] applies exported entries to a state machine outside of a cluster.
 
+#![warn(missing_debug_implementations)]
+
 pub mod inspect;
 pub mod recover;
 pub mod replay;

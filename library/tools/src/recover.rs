@@ -182,6 +182,8 @@ pub struct RecoveryEnv {
     pub random: u64,
 }
 
+littleraft_core::impl_debug!(RecoveryEnv { wall, random });
+
 impl RecoveryEnv {
     pub(crate) fn here() -> Self {
         Self {

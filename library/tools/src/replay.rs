@@ -12,6 +12,8 @@ pub struct Replay<M> {
     state: Replicated<M>,
 }
 
+littleraft_core::impl_debug!(Replay<M>);
+
 impl<M: RawStateMachine> Replay<M> {
     /// Restores a new state machine from the [exported
     /// snapshot](littleraft::raw::ExportedSnapshot) at `position`.

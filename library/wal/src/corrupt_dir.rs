@@ -28,6 +28,12 @@ pub struct CorruptDirectory {
     _lock: Option<Box<dyn DiskLock>>,
 }
 
+littleraft_core::impl_debug!(CorruptDirectory {
+    identity,
+    hard_state,
+    names
+});
+
 impl CorruptDirectory {
     /// Locks and reads the directory `dir`. Corruption is not reported as an error.
     ///

@@ -20,6 +20,8 @@
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 //! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
+#![warn(missing_debug_implementations)]
+
 mod body;
 mod corrupt_dir;
 mod corrupt_prefix;

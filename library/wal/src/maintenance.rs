@@ -89,6 +89,8 @@ pub struct Maintainer {
     pub(crate) shared: Arc<Shared>,
 }
 
+littleraft_core::impl_debug!(Maintainer);
+
 impl Maintainer {
     /// Like [`Wal::maintenance`](crate::Wal::maintenance), but can run concurrently with appends.
     ///

@@ -75,6 +75,8 @@ pub struct OfflineWal {
     newest_batch: Range<u64>,
 }
 
+littleraft_core::impl_debug!(OfflineWal { wal });
+
 impl OfflineWal {
     /// Reads the directory `dir`. Returns `None` if it contains no replica.
     ///

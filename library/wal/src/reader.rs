@@ -18,6 +18,8 @@ pub struct Reader {
     pub(crate) shared: Arc<Shared>,
 }
 
+littleraft_core::impl_debug!(Reader);
+
 impl Reader {
     /// Returns as many of the entries `first..=last` as fit into `max_bytes`, measured by
     /// [`Entry::bytes`]. The first entry is returned even if it exceeds the limit. Entries that are

@@ -94,6 +94,8 @@ pub struct Wal {
     buffer: BytesMut,
 }
 
+littleraft_core::impl_debug!(Wal { identity });
+
 impl Wal {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,

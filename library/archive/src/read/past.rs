@@ -29,6 +29,8 @@ pub struct PastState<M> {
     pub(super) archive: Archive,
 }
 
+littleraft_core::impl_debug!(PastState<M> { timeline, time });
+
 impl Archive {
     /// Restricts replays to the timeline of `past`, and to snapshots older than the snapshot from
     /// which `past` was replayed. Use this if the state turns out to be corrupt after a replay.

@@ -56,6 +56,8 @@ pub struct Archiver<M: RawStateMachine> {
     pub(crate) drain_timeout: Duration,
 }
 
+littleraft_core::impl_debug!(Archiver<M: RawStateMachine>);
+
 impl Archive {
     /// Starts archiving the cluster of `replica`. Store failures do not affect the cluster, and are
     /// reported by [`Archiver::status`].

@@ -22,6 +22,12 @@ pub struct Dashboard {
     demo_routes: Router,
 }
 
+impl std::fmt::Debug for Dashboard {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Dashboard").finish_non_exhaustive()
+    }
+}
+
 impl Default for Dashboard {
     fn default() -> Self {
         Self::new()

@@ -41,6 +41,12 @@ const SYNCS_MAX: usize = 4096;
 #[derive(Clone)]
 pub struct Recorder(Arc<Shared>);
 
+impl std::fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Recorder").finish_non_exhaustive()
+    }
+}
+
 struct Shared {
     reports: Feed<Report>,
     queued: Mutex<Queued>,

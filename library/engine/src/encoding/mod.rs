@@ -27,6 +27,7 @@ const MESSAGE_DEPTH_MAX: usize = 128;
 /// assert_eq!((DECIMAL.decode)(&(DECIMAL.encode)(&7)?)?, 7);
 /// # Ok::<(), io::Error>(())
 /// ```
+#[derive(Debug)]
 pub struct Encoding<T> {
     /// Encodes a value.
     pub encode: fn(&T) -> io::Result<Bytes>,

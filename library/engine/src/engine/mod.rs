@@ -109,6 +109,8 @@ pub struct Engine<M: RawStateMachine> {
     outputs: EngineOutputs<M>,
 }
 
+littleraft_core::impl_debug!(Engine<M: RawStateMachine>);
+
 impl<M: RawStateMachine> Engine<M> {
     /// Processes the inputs, and returns the resulting work. A busy leader holds proposals back for
     /// its next batch.

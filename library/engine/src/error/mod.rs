@@ -25,11 +25,19 @@ const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-he
 /// A peer's rejection of this replica or of its connection.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("replica {by} rejected this replica: {reason}")]
+#[non_exhaustive]
 pub struct Rejected {
     /// The replica that rejected this one.
     pub by: ReplicaId,
     /// The reason for the rejection, including a hint.
     pub reason: Arc<str>,
+}
+
+impl Rejected {
+    #[doc(hidden)]
+    pub fn new(by: ReplicaId, reason: Arc<str>) -> Self {
+        Self { by, reason }
+    }
 }
 
 /// The reason why a replica cannot serve a valid request.

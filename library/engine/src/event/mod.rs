@@ -119,6 +119,8 @@ pub struct Observer {
     listeners: Arc<[Listener]>,
 }
 
+littleraft_core::impl_debug!(Observer { id });
+
 impl Observer {
     /// Creates the observer of replica `id`.
     pub fn new(id: ReplicaId, listeners: Vec<Listener>) -> Self {

@@ -37,6 +37,8 @@ pub struct FileWorker {
     pub observer: Option<Observer>,
 }
 
+littleraft_core::impl_debug!(FileWorker);
+
 struct Receiving {
     from: MemberId,
     base: SnapshotMeta,

@@ -24,6 +24,7 @@ pub(super) const PEERS_MAX: usize = 256;
 const CONTACTS_MAX: usize = 16;
 
 /// What a replica has on its disk when it requests to join.
+#[derive(Debug)]
 pub enum Data {
     /// Neither a log nor a state.
     Empty,
@@ -39,6 +40,7 @@ pub enum Data {
 }
 
 /// A cluster's committed membership that lists this replica's data directory.
+#[derive(Debug)]
 pub struct Admission {
     /// The cluster id.
     pub cluster: u64,
@@ -49,6 +51,7 @@ pub struct Admission {
 }
 
 /// The result of [`Joiner::poll`].
+#[derive(Debug)]
 pub enum Outcome {
     /// The replica cannot enter a cluster yet, for this reason.
     Waiting(JoinError),
@@ -93,6 +96,8 @@ pub struct Joiner {
     /// The messages to send, each with its address.
     pub outbox: Vec<(String, Box<Message>)>,
 }
+
+littleraft_core::impl_debug!(Joiner { id, data });
 
 impl Joiner {
     /// Returns a joiner that has not sent a request yet.

@@ -16,6 +16,8 @@ pub struct Requests<M: RawStateMachine> {
     bytes: usize,
 }
 
+littleraft_core::impl_debug!(Requests<M: RawStateMachine> { bytes });
+
 impl<M: RawStateMachine> Default for Requests<M> {
     fn default() -> Self {
         Self {

@@ -36,6 +36,8 @@ pub struct Settings {
     pub timeout: Duration,
 }
 
+littleraft_core::impl_debug!(Settings { id, address, mode });
+
 /// What a replica may do if no cluster lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {

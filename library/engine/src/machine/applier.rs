@@ -81,6 +81,8 @@ pub struct Applier<M: RawStateMachine> {
     pub observer: Option<Observer>,
 }
 
+littleraft_core::impl_debug!(Applier<M: RawStateMachine>);
+
 /// The snapshot policy and the session limit.
 #[derive(Clone, Copy, Debug)]
 pub struct ApplierConfig {
@@ -125,6 +127,8 @@ pub enum ApplyWork<M: RawStateMachine> {
     Export(Export<M>),
 }
 
+littleraft_core::impl_debug!(ApplyWork<M: RawStateMachine>);
+
 /// A callback that reads entries or a view from the applier, and answers the request.
 pub type Export<M> = Box<dyn FnOnce(Result<&Applier<M>, ReadError>) + Send>;
 
@@ -135,6 +139,8 @@ pub struct Batch<R> {
     /// The waiters for these entries.
     pub waiters: Waiters<R>,
 }
+
+littleraft_core::impl_debug!(Batch<R> { apply });
 
 /// The result of a batch or of an installed snapshot.
 #[derive(Clone, Copy, Debug, Default)]
@@ -167,6 +173,8 @@ pub struct ApplyOutcome<M: RawStateMachine> {
     pub job: Option<SnapshotJob<M::Snapshot>>,
 }
 
+littleraft_core::impl_debug!(ApplyOutcome<M: RawStateMachine>);
+
 /// A long-running job that only needs a view of the state.
 pub enum SnapshotJob<V> {
     /// Save a snapshot to storage.
@@ -174,6 +182,8 @@ pub enum SnapshotJob<V> {
     /// Stream a snapshot to a follower.
     Serve(MemberId, io::Result<Source<V>>),
 }
+
+littleraft_core::impl_debug!(SnapshotJob<V>);
 
 impl<M: RawStateMachine> Applier<M> {
     /// Creates an applier for `state`. `newest` is the newest snapshot in `snapshots`.

@@ -41,6 +41,8 @@ pub struct Replicated<M> {
     pub(super) retry: Retry,
 }
 
+littleraft_core::impl_debug!(Replicated<M> { at });
+
 impl<M: RawStateMachine> Replicated<M> {
     /// Creates the state at `at`, limited to `max_sessions` sessions.
     pub fn new(machine: M, at: SnapshotMeta, sessions: Sessions, max_sessions: usize) -> Self {

@@ -7,6 +7,8 @@
 #[derive(Default)]
 pub struct Completions(Vec<Box<dyn FnOnce() + Send>>);
 
+littleraft_core::impl_debug!(Completions);
+
 impl Completions {
     /// Adds a callback that delivers one outcome.
     pub(crate) fn add(&mut self, wake: impl FnOnce() + Send + 'static) {

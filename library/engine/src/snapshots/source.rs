@@ -20,6 +20,8 @@ pub struct Source<V> {
     form: SourceKind<V>,
 }
 
+littleraft_core::impl_debug!(Source<V> { label });
+
 /// A snapshot that a follower needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceRequest {
@@ -41,6 +43,7 @@ pub struct SnapshotLabel {
 }
 
 /// A handle for requesting a snapshot's chunks from another thread. Dropping it ends the transfer.
+#[derive(Debug)]
 pub struct ChunkReader {
     /// The snapshot's metadata.
     pub label: SnapshotLabel,

@@ -194,6 +194,8 @@ pub struct ChunkWriter<F> {
     on_chunk: F,
 }
 
+littleraft_core::impl_debug!(ChunkWriter<F> { offset });
+
 impl<F: FnMut(u64, Vec<u8>, bool) -> io::Result<()>> ChunkWriter<F> {
     /// Creates a writer that starts at `offset`, and calls `on_chunk(offset, data, done)` with
     /// chunks of at most `chunk_bytes`.

@@ -19,6 +19,8 @@ pub struct OpenLog {
     pub opened: Opened,
 }
 
+littleraft_core::impl_debug!(OpenLog);
+
 impl OpenLog {
     /// Opens the storage, or creates it with the identity `new`.
     ///

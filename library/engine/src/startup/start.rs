@@ -26,6 +26,8 @@ pub struct StartingReplica {
     recovery: Reconciled,
 }
 
+littleraft_core::impl_debug!(StartingReplica);
+
 /// The components that perform the blocking work of an [`Engine`].
 pub struct Workers<M: RawStateMachine> {
     /// Appends to the log.
@@ -37,6 +39,8 @@ pub struct Workers<M: RawStateMachine> {
     /// Stores snapshots.
     pub snapshots: Arc<dyn SnapshotFiles>,
 }
+
+littleraft_core::impl_debug!(Workers<M: RawStateMachine>);
 
 impl StartingReplica {
     /// Restores `machine` to the state in a log that belongs to a cluster.

@@ -84,6 +84,8 @@ pub struct Builder<M> {
     machine: PhantomData<fn(&M)>,
 }
 
+littleraft_core::impl_debug!(Builder<M> { id, members, config });
+
 /// The minimum size of a snapshot chunk under a rate limit.
 const CHUNK_BYTES_MIN: usize = 1 << 10;
 

@@ -77,6 +77,8 @@ pub struct Node<M: RawStateMachine> {
     has_tried_locally: bool,
 }
 
+littleraft_core::impl_debug!(Node<M: RawStateMachine> { settings });
+
 enum State<M: RawStateMachine> {
     /// The storage is opened next. The state machine is kept after the local remedy, and the
     /// admission after the old data was moved aside.
@@ -89,6 +91,7 @@ enum State<M: RawStateMachine> {
 }
 
 /// The outcome of [`Node::step`].
+#[derive(Debug)]
 pub enum Step {
     /// The next step can follow immediately.
     Continue,

@@ -46,6 +46,8 @@ pub struct Repairer {
     pub repairs_per_day: u32,
 }
 
+littleraft_core::impl_debug!(Repairer { dir, state });
+
 impl Repairer {
     /// Creates the default settings for a member whose data is in `dir`. The member file is
     /// `DIR.member`, next to that directory.

@@ -21,6 +21,8 @@ pub struct MemberFileWriter {
     has_failed: bool,
 }
 
+littleraft_core::impl_debug!(MemberFileWriter { identity });
+
 impl MemberFileWriter {
     /// Creates a writer from the member file that was read at startup, which must be this member's.
     pub fn new(repairer: Repairer, identity: Identity, file: Option<MemberFile>) -> Self {

@@ -116,8 +116,8 @@ impl<M: RawStateMachine> Deliver for Runtime<M> {
 
     fn rejected(&self, address: &str, reason: Arc<str>) {
         for peer in self.replicas_at(address) {
-            let (by, reason) = (peer.replica, reason.clone());
-            self.offer(EngineInput::Rejected(Rejected { by, reason }), 0);
+            let rejected = Rejected::new(peer.replica, reason.clone());
+            self.offer(EngineInput::Rejected(rejected), 0);
         }
     }
 }

@@ -29,6 +29,8 @@ pub struct SharedStatus {
     is_self_healing: bool,
 }
 
+littleraft_core::impl_debug!(SharedStatus);
+
 /// The states of a replica's lifecycle.
 enum Phase {
     /// The first engine has not started yet.
@@ -128,8 +130,7 @@ impl SharedStatus {
                     ..
                 } => {}
                 JoinError::Rejected { by, reason } => {
-                    let (by, reason) = (*by, reason.to_string().into());
-                    status.rejected = Some(Rejected { by, reason });
+                    status.rejected = Some(Rejected::new(*by, reason.to_string().into()));
                 }
                 _ => {}
             }

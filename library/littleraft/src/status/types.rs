@@ -128,6 +128,8 @@ impl ApplyError {
     }
 }
 
+impl std::error::Error for ApplyError {}
+
 impl std::fmt::Display for ApplyError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { index, message, .. } = self;

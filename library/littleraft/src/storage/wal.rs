@@ -27,6 +27,8 @@ pub struct WalStorage {
     open: Option<OpenWal>,
 }
 
+littleraft_core::impl_debug!(WalStorage { dir });
+
 struct OpenWal {
     /// Declared before `wal`, so that a pending checkpoint completes before the log is closed.
     maintenance: Maintenance,

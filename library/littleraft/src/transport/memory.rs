@@ -26,6 +26,8 @@ pub struct MemoryCluster {
     hub: Arc<Hub>,
 }
 
+littleraft_core::impl_debug!(MemoryCluster);
+
 #[derive(Default)]
 struct Hub {
     /// Incremented on every change, so that links can cache their routes.

@@ -122,7 +122,10 @@ pub struct SnapshotStore {
     temporaries: Arc<AtomicU64>,
 }
 
+littleraft_core::impl_debug!(SnapshotStore { dir });
+
 /// The snapshot to start from.
+#[derive(Debug)]
 pub struct NewestSnapshot {
     /// The fully verified snapshot, or `None` if there is none and the log has never been
     /// compacted.
@@ -376,6 +379,8 @@ pub struct SnapshotWriter {
     length: u64,
     checksum: u32,
 }
+
+littleraft_core::impl_debug!(SnapshotWriter { base, length });
 
 impl SnapshotWriter {
     /// Returns the snapshot metadata.

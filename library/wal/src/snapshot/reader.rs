@@ -27,6 +27,8 @@ pub struct SnapshotReader {
     pub(super) summed_to: u64,
 }
 
+littleraft_core::impl_debug!(SnapshotReader { path, base });
+
 impl SnapshotReader {
     pub(super) fn open(
         disk: &dyn Disk,

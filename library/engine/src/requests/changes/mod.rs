@@ -17,6 +17,7 @@ use crate::time::is_due;
 mod open;
 
 /// A request to change the membership.
+#[derive(Debug)]
 pub struct ChangeRequest {
     /// The changes, which are applied atomically. A member that is added as a voter first joins as
     /// a learner.

@@ -78,6 +78,7 @@ pub(crate) enum SenderAction {
 }
 
 /// The result of finding or reading a snapshot for the sender.
+#[derive(Debug)]
 pub enum SnapshotRead {
     /// A snapshot was found, and its chunks can be read.
     Found(ChunkReader),
