@@ -7,6 +7,9 @@ use minicbor::{Decode, Encode};
 
 use crate::{Identity, MemberId};
 
+/// The highest election timeout that can be configured.
+pub(crate) const ELECTION_MAX: Duration = Duration::from_secs(3600);
+
 /// The configuration of a replica. [`Config::new`] provides defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
@@ -115,7 +118,7 @@ impl Timing {
     /// enforced here, because the model checker uses very short timeouts.
     pub(crate) fn check_consistency(&self) -> Result<(), ConfigError> {
         let is_ordered = self.heartbeat <= self.election / 2;
-        if self.heartbeat.is_zero() || !is_ordered || self.election > Duration::from_secs(3600) {
+        if self.heartbeat.is_zero() || !is_ordered || self.election > ELECTION_MAX {
             return Err(ConfigError(*self));
         }
         Ok(())

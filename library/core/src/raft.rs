@@ -1,6 +1,5 @@
 //! The entry point of the algorithm, which routes each input and message to its handler.
 
-use alloc::boxed::Box;
 use core::mem;
 
 use crate::extensions::health::FailedTerms;
@@ -99,7 +98,7 @@ impl Raft {
         match input {
             // Figure 2.
             Input::Wake => self.wake(),
-            Input::Message(message) => self.receive(message),
+            Input::Message(message) => self.receive(*message),
             Input::Propose { number, proposal } => self.propose(number, proposal),
             Input::Synced(write) => self.handle_synced(write),
             Input::Applied(index) => common.handle_applied(index),
@@ -210,7 +209,7 @@ impl Raft {
     }
 
     /// Performs the work that does not depend on the term of a message, and then handles it.
-    fn receive(&mut self, message: Box<Message>) {
+    fn receive(&mut self, message: Message) {
         let from = message.from;
         if self.lost_data.has_diverged() {
             return;

@@ -5,7 +5,7 @@
 //! algorithm whose safety depends on clocks; see [`Leases`].
 
 use crate::Leases;
-use crate::config::nanos;
+use crate::config::{ELECTION_MAX, nanos};
 use crate::figure2::leader::{Peers, reached_by_quorum};
 use crate::figure2::server::Common;
 
@@ -54,9 +54,9 @@ pub(crate) struct Lease {
 impl Lease {
     /// Records the `promise` in the reply to a request that was `sent` at that time.
     pub(crate) fn extend(&mut self, common: &Common, sent: u64, promise: u64) {
-        if let Some(Leases { longest, drift }) = common.config.leases {
+        if let Some(Leases { drift, .. }) = common.config.leases {
             // A lease counts from the send time, because the reply may have been delayed.
-            let promised_until = sent + promise.min(nanos(longest));
+            let promised_until = sent + promise.min(longest(common));
             self.until = self.until.max(promised_until.saturating_sub(nanos(drift)));
         }
     }
@@ -74,7 +74,8 @@ pub(crate) fn is_held(common: &Common, peers: &Peers) -> bool {
             < reached_by_quorum(common, peers, u64::MAX, |peer| peer.lease.until)
 }
 
+/// Returns the longest possible promise, which never exceeds an election timeout.
 fn longest(common: &Common) -> u64 {
     let leases = common.config.leases;
-    leases.map_or(0, |leases| nanos(leases.longest))
+    leases.map_or(0, |leases| nanos(leases.longest.min(ELECTION_MAX)))
 }

@@ -140,7 +140,7 @@ impl Raft {
 
     /// Compares the term of a request or reply with the current term (Raft §5.1), and passes the
     /// message to its handler if it belongs to the current term.
-    pub(crate) fn handle_message(&mut self, message: Box<Message>) {
+    pub(crate) fn handle_message(&mut self, message: Message) {
         let (from, term) = (message.from, message.term);
         match message.body {
             // A vote request has its own term checks, because it may have to be ignored.
@@ -148,7 +148,7 @@ impl Raft {
             body if term < self.common.current_term => self.reject_stale_term(from, &body),
             _ => {
                 if self.adopt_term(from, term, message.body.is_from_leader()) {
-                    self.dispatch(*message);
+                    self.dispatch(message);
                 }
             }
         }

@@ -11,8 +11,8 @@ use littleraft_core::message::{
     VoteKind,
 };
 use littleraft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Input, LogId, Message, Now, Outputs, Proposal,
-    Raft, Rejection, Restored, SnapshotMeta, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Input, Leases, LogId, Message, Now, Outputs,
+    Proposal, Raft, Rejection, Restored, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -278,6 +278,24 @@ fn invalid_timeouts_are_rejected() {
     }
     let error = timing(80, 100).check().unwrap_err().to_string();
     assert!(error.contains("80ms") && error.contains("100ms"), "{error}");
+}
+
+#[test]
+fn promise_after_startup_lasts_at_most_an_hour() {
+    let (longest, drift) = (Duration::MAX, Duration::ZERO);
+    let leases = Some(Leases { longest, drift });
+    let mut raft = replica_of(
+        Config {
+            leases,
+            ..config(1)
+        },
+        &[1],
+        at(1),
+    );
+    raft.step(at(3_500_000_000_000), Input::Wake);
+    assert_eq!(raft.state(), State::Follower);
+    raft.step(at(3_700_000_000_000), Input::Wake);
+    assert_eq!(raft.state(), State::PreCandidate);
 }
 
 #[test]
