@@ -1,5 +1,7 @@
 //! The body of a batch: the state of the log if the batch opens a segment, followed by writes.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError, Entry, HardState, SnapshotMeta, Write};
 use minicbor::{Decode, Encode};
@@ -90,8 +92,9 @@ fn encode_entry(entry: &Entry, out: &mut BytesMut) {
     out.put_u64_le(0);
     Codec::encode(entry, out);
     let length = out.len() - begin - FRAME_BYTES;
-    let fixed = begin + FRAME_BYTES..out.len() - entry.payload.len();
-    let checksum = crc32c::crc32c(&out[fixed]);
+    // In this version, the payload is the last field.
+    let encoded = &out[begin + FRAME_BYTES..];
+    let checksum = checksum_without(encoded, length - entry.payload.len()..length);
     out[begin..begin + 4].copy_from_slice(&(length as u32).to_le_bytes());
     out[begin + 4..begin + 8].copy_from_slice(&checksum.to_le_bytes());
 }
@@ -108,9 +111,18 @@ pub(crate) fn decode_entry(input: &mut Bytes) -> Option<Entry> {
     }
     let framed = input.split_to(length);
     let entry = Entry::from_bytes(framed.clone()).ok()?;
-    let fixed = &framed[..length - entry.payload.len()];
-    let sound = crc32c::crc32c(fixed) == checksum && entry_is_sound(&entry);
-    sound.then_some(entry)
+    // A later version may add fields after the payload, which is a slice of the frame.
+    let start = match entry.payload.len() {
+        0 => 0,
+        _ => entry.payload.as_ptr().addr() - framed.as_ptr().addr(),
+    };
+    let actual = checksum_without(&framed, start..start + entry.payload.len());
+    (actual == checksum && entry_is_sound(&entry)).then_some(entry)
+}
+
+fn checksum_without(encoded: &[u8], payload: Range<usize>) -> u32 {
+    let before = crc32c::crc32c(&encoded[..payload.start]);
+    crc32c::crc32c_append(before, &encoded[payload.end..])
 }
 
 /// Returns whether the payload matches the entry's checksum.
@@ -147,4 +159,36 @@ fn decode_write(input: &mut Bytes, total: usize) -> Result<(Write, Vec<Run>), De
         entries: entries.into(),
     };
     Ok((write, runs))
+}
+
+#[cfg(test)]
+mod tests {
+    use littleraft_core::{EntryKind, LogId};
+
+    use super::*;
+
+    #[test]
+    fn field_after_the_payload_is_skipped_and_checksummed() {
+        let payload = Bytes::from_static(b"command");
+        let entry = Entry {
+            position: LogId::new(1, 1),
+            proposal: 0,
+            kind: EntryKind::Command,
+            time: 0,
+            checksum: crc32c::crc32c(&payload),
+            payload,
+        };
+        // Lengthen the entry's array, and append the number 5 as its last element.
+        let mut encoded = entry.to_bytes().to_vec();
+        encoded[0] += 1;
+        let before = &encoded[..encoded.len() - entry.payload.len()];
+        let checksum = crc32c::crc32c(&[before, &[5]].concat());
+        let frame = [encoded.len() as u32 + 1, checksum].map(u32::to_le_bytes);
+        let decode = |field: u8| {
+            let framed = [frame.as_flattened(), &encoded, &[field]].concat();
+            decode_entry(&mut framed.into())
+        };
+        assert_eq!(decode(5), Some(entry));
+        assert_eq!(decode(4), None);
+    }
 }
