@@ -6,7 +6,6 @@ mod client;
 mod connector;
 mod peer;
 mod server;
-pub mod trust;
 
 use std::io;
 use std::path::PathBuf;
@@ -14,6 +13,8 @@ use std::path::PathBuf;
 use littleraft::config::Tls;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+pub use apps_trust as trust;
 
 pub use self::acceptor::Acceptor;
 pub use self::connector::Connector;

@@ -168,7 +168,10 @@ fn explained(error: io::Error) -> io::Error {
             CertificateError::Other(_)
             | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-        ) => "; replace its certificate, because rustls does not support this kind",
+        ) => {
+            "; replace its certificate, which must be X.509 v3, must not be a CA, and must use a key \
+             and a signature that rustls supports"
+        }
         Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
             "; replace its certificate"
         }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use apps_common::tls::trust::pem::{FileError, certificates, key};
-use apps_common::tls::trust::{Trust, provider};
+use apps_trust::pem::{FileError, certificates, key};
+use apps_trust::{Trust, provider};
 use clap::{ArgAction, Args};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, ReadBuf};

@@ -26,7 +26,7 @@ const FALSE: u8 = 0;
 
 /// Returns the certificate with `CA:TRUE` replaced by `CA:FALSE`. Other certificates are returned
 /// unchanged.
-pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
+pub(crate) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
     let flag = content(certificate, SEQUENCE).and_then(flag);
     match flag.filter(|it| **it == TRUE) {
         Some(flag) => replaced(certificate, flag, FALSE).into(),
@@ -35,14 +35,14 @@ pub(super) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
 }
 
 /// Returns a crypto provider that also accepts a certificate's signature for its [`cleared`] copy.
-pub(super) fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
-        let usual = super::provider().signature_verification_algorithms.all;
+        let usual = crate::provider().signature_verification_algorithms.all;
         usual.iter().map(|it| Algorithm(*it)).collect()
     });
     static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
         LazyLock::new(|| ALL.iter().map(|it| it as _).collect());
-    let mut provider = super::provider();
+    let mut provider = crate::provider();
     provider.signature_verification_algorithms.all = &REFERENCES;
     provider.into()
 }
@@ -116,7 +116,7 @@ mod tests {
     use tokio_rustls::rustls::pki_types::UnixTime;
 
     use super::*;
-    use crate::tls::trust::Trust;
+    use crate::Trust;
 
     fn params(name: &str, is_ca: IsCa) -> (CertificateParams, KeyPair) {
         let mut params = CertificateParams::default();
