@@ -84,7 +84,7 @@ fn invalid_certificate_is_reported_on_both_sides() {
         ),
         (
             tls(&ours.own(), &ours),
-            "rustls does not support this kind",
+            "must not be a CA",
             "see its log for why it rejected",
         ),
         (
