@@ -11,6 +11,7 @@ use std::{env, fs, io};
 
 use apps_common::{ReplicaOptions, Restorable};
 use clap::Parser;
+use littleraft::config::Config;
 use littleraft::{Context, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -50,11 +51,9 @@ fn stop_a_replica_and_fail(directory: &str) {
     let before = threads();
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let started = options
-        .replica
-        .start("test", Default::default(), |builder| {
-            builder.start(|| Nothing)
-        });
+    let started = options.replica.start("test", Config::default(), |builder| {
+        builder.start(|| Nothing)
+    });
     let (replica, ..) = started.expect("replica should start");
     let _ = replica.stop().wait();
     drop(replica);
@@ -93,7 +92,7 @@ fn replica_does_not_join_another_app() {
             .into_iter()
             .chain(flags.split(' '));
         let options = Options::parse_from(arguments).replica;
-        options.start(app, |builder| builder.start(|| Nothing))
+        options.start(app, Config::default(), |builder| builder.start(|| Nothing))
     };
     let (replica, ..) = start("jobs", format!("--members=1={first}")).unwrap();
     let join = format!(
@@ -111,7 +110,7 @@ fn data_directory_of_another_app_is_rejected() {
     let data_dir = format!("--data-dir={}/1", directory.path().display());
     let members = format!("--members=1={}", address::free_address());
     let options = Options::parse_from(["app", "--listen=", &data_dir, &members]).replica;
-    let start = |app| options.start(app, |builder| builder.start(|| Nothing));
+    let start = |app| options.start(app, Config::default(), |builder| builder.start(|| Nothing));
     start("jobs-2").unwrap().0.stop().wait().unwrap();
     for other in ["logs-2", "jobs-3"] {
         let error = start(other).err().expect("start should be rejected");

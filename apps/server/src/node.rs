@@ -24,8 +24,8 @@ use crate::command::command::Kind;
 use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
 use crate::status::{
-    log_full, members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
-    too_many_requests, transfer_took_too_long, unavailable_status,
+    members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
+    transfer_took_too_long, unavailable_status,
 };
 use crate::store::{
     CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,

@@ -30,8 +30,8 @@ pub struct Config {
     /// replicas. A cluster admits no replica with a different token, unless that replica uses
     /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
     pub token: String,
-    /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on all
-    /// replicas.
+    /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on
+    /// all replicas.
     pub witnesses: Vec<ReplicaId>,
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
     /// set, the replica neither joins any other cluster nor bootstraps one.

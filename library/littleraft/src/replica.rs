@@ -342,8 +342,8 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Resolves once the replica has entered its cluster, or has begun a
-    /// [repair](crate::config::Config::self_healing) that must wait for other members. It may have no leader
-    /// yet. A new cluster needs all its initial members, so start them before you wait.
+    /// [repair](crate::config::Config::self_healing) that must wait for other members. It may have
+    /// no leader yet. A new cluster needs all its initial members, so start them before you wait.
     ///
     /// Until then, [`Status::joining`] shows what the replica is waiting for, and requests wait as
     /// they do for a leader.
@@ -503,8 +503,8 @@ impl<M: RawStateMachine> Replica<M> {
     }
 
     /// Returns the handle through which messages reach this replica, for a custom
-    /// [`Cluster`](crate::transport::Cluster) that shares the application's port. It does not keep the replica
-    /// running.
+    /// [`Cluster`](crate::transport::Cluster) that shares the application's port. It does not keep
+    /// the replica running.
     pub fn inbox(&self) -> Inbox {
         self.handle.inbox.clone()
     }

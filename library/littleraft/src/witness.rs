@@ -14,8 +14,8 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 /// replicate entries that no other replica has. It cannot propose commands or serve reads.
 ///
 /// List the initial witnesses in [`Config`](crate::config::Config::witnesses), or add one
-/// with [`MemberChange::add_witness`](crate::membership::MemberChange::add_witness). A witness cannot
-/// be converted to a full replica, or vice versa.
+/// with [`MemberChange::add_witness`](crate::membership::MemberChange::add_witness). A witness
+/// cannot be converted to a full replica, or vice versa.
 ///
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

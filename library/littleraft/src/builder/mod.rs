@@ -170,8 +170,8 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// A replica can restart at a new address, on any transport. Its peers switch to the new address
     /// as soon as the replica responds there. Also record that address with
-    /// [`set_address`](crate::membership::MemberChange::set_address), because a member can only rejoin
-    /// at its recorded address after a disk loss.
+    /// [`set_address`](crate::membership::MemberChange::set_address), because a member can only
+    /// rejoin at its recorded address after a disk loss.
     pub fn address(mut self, address: impl ToString) -> Self {
         self.address = Some(address.to_string());
         self
@@ -270,8 +270,8 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
     ///
-    /// The replica then does not [repair](Config::self_healing) corruption, and logs a warning about that
-    /// at startup. It also has no member file.
+    /// The replica then does not [repair](Config::self_healing) corruption, and logs a warning
+    /// about that at startup. It also has no member file.
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Some(Box::new(storage));
         self.has_custom_storage = true;
@@ -349,9 +349,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// moves the directory aside, calls `open` again and catches up from the other replicas.
     /// Any other error leaves the directory untouched.
     ///
-    /// `open` is also called after each [repair](Config::self_healing) of a running replica, once the
-    /// previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if other
-    /// code must first close the state's files.
+    /// `open` is also called after each [repair](Config::self_healing) of a running replica, once
+    /// the previous state machine has been dropped. Use [`before_repair`](Self::before_repair) if
+    /// other code must first close the state's files.
     ///
     /// # Errors
     /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom

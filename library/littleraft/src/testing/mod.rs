@@ -1,6 +1,6 @@
 //! Conformance checks for a [`StateMachine`](crate::StateMachine), a
-//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::transport::Cluster). Each check returns the
-//! first requirement that is violated.
+//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::transport::Cluster). Each check
+//! returns the first requirement that is violated.
 //!
 //! ```
 //! use littleraft::testing;

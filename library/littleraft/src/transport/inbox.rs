@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use littleraft_core::Message;
 
-/// The handle through which a [`Cluster`](crate::transport::Cluster) passes incoming traffic to its replica,
-/// from any thread or task. No method blocks, and clones are cheap. It may outlive the replica.
+/// The handle through which a [`Cluster`](crate::transport::Cluster) passes incoming traffic to its
+/// replica, from any thread or task. No method blocks, and clones are cheap. It may outlive the
+/// replica.
 #[derive(Clone)]
 pub struct Inbox {
     address: Arc<str>,
