@@ -44,8 +44,9 @@ fn flip_a_bit(cluster: &Cluster<Sum>, node: usize) {
 /// are compared only after a command has been applied.
 fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
     let leader = cluster.leader();
+    // A comparison may be applied together with the command, so the index is read first.
+    let index = cluster.nodes[leader].applier.applied().index + 1;
     cluster.propose(leader, 0).unwrap();
-    let index = cluster.nodes[leader].applier.applied().index;
     cluster.pass(5 * INTERVAL);
     let matching = cluster
         .nodes
