@@ -7,6 +7,7 @@ mod disk;
 mod faults;
 mod harness;
 mod identity;
+mod neighboring_versions;
 mod snapshots;
 mod survivor;
 mod truncation;
