@@ -12,8 +12,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::fmt;
+use core::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use minicbor::data::Type;
 use minicbor::decode::{self, Decode, Decoder};
 use minicbor::encode::{self, Encode, Encoder, Write};
 
@@ -192,5 +194,23 @@ pub mod shared_list {
         source: &mut C,
     ) -> Result<Arc<[T]>, decode::Error> {
         decoder.decode_with::<C, Vec<T>>(source).map(Arc::from)
+    }
+}
+
+/// Decodes a `Duration` field. The decoder of `minicbor` 2.1 panics if the value overflows.
+pub fn duration<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Duration, decode::Error> {
+    let (seconds, nanos): (u64, u32) = decoder.decode()?;
+    let duration = Duration::from_secs(seconds).checked_add(Duration::from_nanos(nanos.into()));
+    duration.ok_or_else(|| decode::Error::message("duration overflows"))
+}
+
+/// Decodes an `Option<Duration>` field.
+pub fn optional_duration<C>(
+    decoder: &mut Decoder<'_>,
+    source: &mut C,
+) -> Result<Option<Duration>, decode::Error> {
+    match decoder.datatype()? {
+        Type::Null => decoder.null().map(|()| None),
+        _ => duration(decoder, source).map(Some),
     }
 }

@@ -80,12 +80,12 @@ impl Config {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Timing {
     /// The interval between a leader's heartbeats.
-    #[n(0)]
+    #[cbor(n(0), decode_with = "crate::codec::duration")]
     pub heartbeat: Duration,
     /// The minimum election timeout. The effective timeout rises to four times the measured
     /// round-trip time and after failed elections, up to 10 s. A follower starts an election after
     /// a random time between one and two effective timeouts.
-    #[n(1)]
+    #[cbor(n(1), decode_with = "crate::codec::duration")]
     pub election: Duration,
 }
 

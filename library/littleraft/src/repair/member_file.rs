@@ -7,7 +7,7 @@ use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{Codec, Identity, Member, Membership};
+use littleraft_core::{Codec, Identity, Member, Membership, codec};
 use littleraft_engine::error::StartError;
 use minicbor::{Decode, Encode};
 
@@ -41,9 +41,9 @@ pub struct MemberFile {
 pub(crate) struct RepairRecord {
     #[n(0)]
     pub(super) cause: String,
-    #[n(1)]
+    #[cbor(n(1), decode_with = "codec::duration")]
     pub(super) started_at: Duration,
-    #[n(2)]
+    #[cbor(n(2), decode_with = "codec::optional_duration")]
     pub(super) finished_at: Option<Duration>,
     /// The subdirectory of the data directory that holds the old data.
     #[n(3)]
