@@ -74,13 +74,16 @@ impl RawStateMachine for List {
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        Ok(self.0.to_bytes().into())
+        let copy = |(time, command): &(u64, Bytes)| (*time, ByteVec::from(command.to_vec()));
+        Ok(Vec::from_iter(self.0.iter().map(copy)).to_bytes().into())
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        self.0 = Codec::from_bytes(bytes.into()).map_err(io::Error::other)?;
+        let list = Vec::<(u64, ByteVec)>::from_bytes(bytes.into()).map_err(io::Error::other)?;
+        let share = |(time, command)| (time, Vec::<u8>::from(command).into());
+        self.0 = list.into_iter().map(share).collect();
         Ok(())
     }
 }
