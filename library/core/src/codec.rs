@@ -6,6 +6,7 @@
 //!
 //! Payloads are slices of the input, which is passed to the decoders as their context. A type that
 //! contains a payload therefore declares `#[cbor(context_bound = "AsRef<Bytes>")]`.
+//! Fields of type `Bytes`, `Arc<[T]>` and `Duration` must use the functions in this module.
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;

@@ -28,6 +28,7 @@ use littleraft::storage::MemoryStorage;
 use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Builder, Context, Replica};
 use littleraft_engine::context::to_unix_nanos;
+use minicbor::bytes::ByteVec;
 
 use self::store::FaultyStore;
 use crate::time::system_time;
