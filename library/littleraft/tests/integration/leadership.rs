@@ -102,7 +102,8 @@ fn cancelled_wait_does_not_keep_an_idle_replica_running() {
     let hosts = Hosts::new();
     let builder = hosts.idle(1);
     let status = builder.status_reader();
-    let replica = hosts.start(builder);
+    // `Hosts::start` would keep another handle.
+    let replica = builder.start(Journal::default).unwrap();
     await_joining(&replica, &JoinError::Idle);
 
     drop(replica.leadership());
