@@ -11,7 +11,8 @@ use littleraft::request::ProposeOptions;
 use littleraft::storage::{Entry, EntryKind, SnapshotMeta};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
-use littleraft_engine::{Replicated, Sessions};
+use littleraft_core::Codec;
+use littleraft_engine::{DigestCommand, Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{Dir, outcome, short_timing, stop, test_builder, test_config, until};
@@ -231,7 +232,7 @@ fn digests_and_timers_see_committed_state() {
     ];
     for (index, kind) in (1..).zip(batch) {
         // In a digest entry, this payload requests the digest.
-        let payload = Bytes::from_static(&[0]);
+        let payload = DigestCommand::Take.to_bytes();
         let entry = Entry {
             position: LogId::new(index, 1),
             proposal: 0,
