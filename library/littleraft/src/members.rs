@@ -230,7 +230,9 @@ impl MemberChange {
                 _ => continue,
             };
             if are_hosts && !is_host_and_port(address) {
-                return invalid(&format!("the address {address:?} is not a host:port"));
+                return invalid(&format!(
+                    "the address {address:?} is invalid; expected host:port"
+                ));
             }
         }
         Ok(())

@@ -137,7 +137,11 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     let empty = invalid("the membership change is empty; specify at least one change");
     let zero_id =
         invalid("0 is not a valid replica id; use a positive id that has never been used");
-    let bad_address = |address| invalid(&format!("the address {address:?} is not a host:port"));
+    let bad_address = |address| {
+        invalid(&format!(
+            "the address {address:?} is invalid; expected host:port"
+        ))
+    };
     let rejected = [
         (MemberChange::new(), empty),
         (
