@@ -94,8 +94,10 @@ impl Peers for Members {
         for member in self.api.members() {
             let id = ReplicaId(member.id).to_string();
             let replica = frame.replicas.iter_mut().find(|replica| replica.id == id);
-            if let Some(replica) = replica.filter(|_| !member.name.is_empty()) {
-                replica.name = member.name;
+            if let Some(replica) = replica {
+                // A member has no name until it has started.
+                let name = Some(member.name).filter(|name| !name.is_empty());
+                replica.name = name.unwrap_or_else(|| format!("{:x}", member.id));
             }
         }
     }

@@ -3,10 +3,10 @@
 use std::io::{self, Read};
 use std::time::Duration;
 
-use littleraft::transport::MemoryCluster;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
+use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
 use crate::Client;
