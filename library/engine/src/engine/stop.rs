@@ -52,10 +52,12 @@ impl<M: RawStateMachine> Engine<M> {
         if let Some(corruption) = self.unreadable.take_if(|_| may_repair) {
             self.begin_stop(now, corruption.stop_reason());
         }
-        if let Some((reason, deadline)) = &self.stopping {
-            if now.monotonic >= *deadline || !self.has_successor() {
-                self.outputs.stop.get_or_insert_with(|| reason.clone());
-            }
+        let is_over =
+            |(_, deadline): &(_, u64)| now.monotonic >= *deadline || !self.has_successor();
+        if self.stopping.as_ref().is_some_and(is_over) {
+            // Clear the deadline, because the driver may still have to wait for its disk.
+            let reason = self.stopping.take().map(|(reason, _)| reason);
+            self.outputs.stop = self.outputs.stop.take().or(reason);
         }
     }
 
