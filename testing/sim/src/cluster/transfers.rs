@@ -17,7 +17,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(super) fn transfer_leadership(&mut self, id: u64) {
         let (answer, pending) = Responder::new();
-        let leader = Some(id).filter(|id| self.claims_leadership(*id));
+        // A leader that has been deposed may learn of its successor before it handles the request.
+        let latest = self.leaders.values().next_back();
+        let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
         self.transfers.push((leader, pending));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);

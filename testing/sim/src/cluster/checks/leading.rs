@@ -165,9 +165,13 @@ impl Leadership {
     /// election timeout, and up to five times with the size of the messages.
     fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
-        let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI;
-        let increase = step.raft.election_timeout() - step.raft.config().timing.election;
+        let timing = step.raft.config().timing;
+        let increase = step.raft.election_timeout() - timing.election;
         let limit = PATIENCE + 2 * increase.as_nanos() as u64;
+        // Entries that are sent after a pause get their transfer time, until the next heartbeat.
+        let transfer = self.peers.iter().map(|peer| peer.transfer).max();
+        let delay = transfer.unwrap_or(0).min(4 * limit) + timing.heartbeat.as_nanos() as u64;
+        let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI + delay;
         // The leader's own timeout is that of the nearest quorum, so a distant member has longer.
         let has_answered = |peer: &Peer| {
             let limit = limit.max(2 * peer.estimate);
