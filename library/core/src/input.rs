@@ -86,7 +86,7 @@ pub enum Input {
     /// A follower forwards the request to its leader.
     TransferLeadership(Option<ReplicaId>),
     /// Transfers leadership to a faster voter, if this replica is the leader.
-    YieldTo(ReplicaId),
+    TransferToFaster(ReplicaId),
 }
 
 /// A command or membership change for the leader to append to the log.

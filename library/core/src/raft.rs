@@ -122,7 +122,7 @@ impl Raft {
             Input::HasDiskSpace(has_space) => common.health.set_disk_full(!has_space),
             Input::ApplyPaused(is_paused) => common.health.set_apply_paused(is_paused),
             Input::Slow(is_slow) => common.health.set_slow(is_slow),
-            Input::YieldTo(to) => self.if_leader(|leader, common| {
+            Input::TransferToFaster(to) => self.if_leader(|leader, common| {
                 leader.transfer_leadership(common, Some(to), TransferReason::Slow);
             }),
         }

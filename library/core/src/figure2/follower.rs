@@ -1,6 +1,6 @@
 //! Figure 2 of the Raft paper: "AppendEntries RPC", and the rules for "Followers" (Raft §5.3).
 //!
-//! The paper's reply `success` is an [`AppendOutcome`] here, which also says how far the logs
+//! The paper's reply `success` is an [`AppendOutcome`] here, which also reports how far the logs
 //! match. A follower acknowledges entries only after they are durable, so one reply may cover
 //! several requests.
 
@@ -152,8 +152,8 @@ impl Raft {
 
 impl FollowerState {
     // ANCHOR: merge
-    /// Figure 2, AppendEntries RPC, steps 3 and 4: deletes the first conflicting entry and all that
-    /// follow it, and appends the entries that are not yet in the log.
+    /// Figure 2, AppendEntries RPC, steps 3 and 4: deletes the first conflicting entry and all
+    /// later ones, and appends the entries that are not yet in the log.
     ///
     /// Returns the index up to which the log matches the leader's.
     fn merge_entries(&mut self, common: &mut Common, prev: u64, entries: Arc<[Entry]>) -> u64 {

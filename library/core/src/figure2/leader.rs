@@ -20,7 +20,7 @@ use crate::thesis::proposals::{CommitNotice, Proposals};
 use crate::thesis::transfer::Transfer;
 use crate::{Entry, EntryKind, LogId, MemberId, Proposal, Raft, RaftEvent, Rejection};
 
-/// Figure 2, volatile state on leaders. It is created anew after each election.
+/// Figure 2, volatile state on leaders. It is reinitialized after each election.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     pub(crate) peers: Peers,
@@ -290,7 +290,7 @@ impl Progress {
         if prev <= self.match_index || !self.restart_pipeline(common, request.number) {
             return; // The rejection is outdated.
         }
-        // Instead of one entry, skip all that the follower's hint rules out (end of Raft §5.3).
+        // Instead of one entry, skip those that the follower's hint rules out (end of Raft §5.3).
         let conflict = common.log.find_conflict_by_term(hint).index;
         self.next_index = prev.min(conflict + 1).max(self.match_index + 1);
         lost_data::report_loss(common, from, self, hint); // Extension

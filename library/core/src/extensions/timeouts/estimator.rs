@@ -63,9 +63,9 @@ impl Estimator {
         }
     }
 
-    /// Raises the estimate as far as one round trip could.
-    pub(crate) fn double(&mut self, timing: Timing) {
-        self.estimate = self.doubled(timing);
+    /// Sets the estimate to what one round trip could raise `estimate` to.
+    pub(crate) fn raise_to_double(&mut self, estimate: u64, timing: Timing) {
+        self.estimate = Self::new(estimate).doubled(timing);
     }
 
     /// Returns the limit of the next increase.

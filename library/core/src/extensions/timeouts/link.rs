@@ -197,12 +197,18 @@ impl LateEntries {
         let Body::AppendEntries(request) = &message.body else {
             return;
         };
+        if message.term >= common.current_term || self.has_raised {
+            return;
+        }
         let bytes = request.entries.iter().map(Entry::bytes).sum();
-        let is_large = transfer_time(bytes) > common.election_timeout();
-        if message.term < common.current_term && is_large && !self.has_raised {
+        if transfer_time(bytes) > common.election_timeout() {
             self.has_raised = true;
+            // Any follower may be the next leader, so all of them need the longest timeout.
+            let estimates = peers.values().map(|peer| peer.link.estimator.estimate());
+            let longest = estimates.max().unwrap_or(0);
             for link in peers.values_mut().map(|peer| &mut peer.link) {
-                link.estimator.double(common.config.timing);
+                link.estimator
+                    .raise_to_double(longest, common.config.timing);
                 link.allowance = link.estimator;
             }
         }
