@@ -31,7 +31,7 @@ jobs:
         env:
           DIST: apps/target/${{ matrix.target }}/dist
         run: |
-          for binary in "$DIST"/{little-raft,sql,jobs,logs}; do
+          for binary in "$DIST"/little-raft{,-sql,-jobs,-logs}; do
             apps/packaging/build "$binary" packages
           done
       - name: Test the packages

@@ -123,7 +123,7 @@ class Group:
     def start(self, replica):
         members = ",".join(f"{member}={address(member)}:7000" for member in MEMBERS)
         flags = ["--id", replica, "--members", members, "--listen", f"{address(replica)}:{PORT}", "--data-dir", f"{self.directory}/{replica}"]
-        return self.hosts[replica].start("/dev/stderr", f"target/{PROFILE}/{self.app}", "serve", *flags)
+        return self.hosts[replica].start("/dev/stderr", f"target/{PROFILE}/little-raft-{self.app}", "serve", *flags)
 
     def leader(self, replicas):
         """Waits until these replicas agree that one of them is the leader."""

@@ -42,7 +42,7 @@ def token_file(directory):
 
 def serve(app, port, directory, replica, members, *options):
     """Starts one replica that serves clients on `port + replica` and exits with the test."""
-    command = [f"target/{PROFILE}/{app}", "serve", "--with-parent", "--id", str(replica)]
+    command = [f"target/{PROFILE}/little-raft-{app}", "serve", "--with-parent", "--id", str(replica)]
     command += ["--members", ",".join(address(port, member) for member in members)]
     command += ["--listen", f"127.0.0.1:{port + replica}", "--data-dir", f"{directory}/{replica}"]
     command += ["--listen-admin", admin_address(port, replica), "--admin-token-file", token_file(directory)]
@@ -55,7 +55,7 @@ def replace(app, port, directory, old, new):
 
     def member(*arguments):
         target = ["--endpoints", admin_address(port, 1), "--admin-token-file", token_file(directory)]
-        return subprocess.check_output([f"target/{PROFILE}/{app}", "member", *arguments, *target], text=True)
+        return subprocess.check_output([f"target/{PROFILE}/little-raft-{app}", "member", *arguments, *target], text=True)
 
     member("replace", str(old), address(port, new))
     process = serve(app, port, directory, new, [new], "--join", first, "--peer-address", own)
@@ -70,7 +70,7 @@ class Three:
         """`under` is a wrapper command, such as `strace`."""
         self.port = port
         self.dir = tempfile.TemporaryDirectory(prefix=f"{app}-")
-        command = [*under, f"target/{PROFILE}/{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
+        command = [*under, f"target/{PROFILE}/little-raft-{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
         self.errors = open(f"{self.dir.name}/errors", "w+")
         self.program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=self.errors, text=True)
         self.processes = {}

@@ -1,14 +1,14 @@
 # shellcheck shell=bash disable=SC2034
 # The differences between the packages of the server and the apps. Sourced by `build`.
 
-# describe PROGRAM: sets the variables for `little-raft`, `sql`, `jobs` or `logs`.
+# describe PROGRAM: sets the variables for the binary of that name.
 describe() {
   case $1 in
   little-raft) describe_server ;;
-  sql) describe_app sql 8080 "replicated SQLite for libSQL clients" ;;
-  jobs) describe_app jobs 11300 "replicated work queue for beanstalkd clients" ;;
-  logs) describe_app logs 3100 "replicated log store for Loki, OpenTelemetry and syslog clients" ;;
-  *) echo "unknown program $1; expected little-raft, sql, jobs or logs" >&2 && return 1 ;;
+  little-raft-sql) describe_app sql 8080 "replicated SQLite for libSQL clients" ;;
+  little-raft-jobs) describe_app jobs 11300 "replicated work queue for beanstalkd clients" ;;
+  little-raft-logs) describe_app logs 3100 "replicated log store for Loki, OpenTelemetry and syslog clients" ;;
+  *) echo "unknown program $1; expected little-raft or little-raft-{sql,jobs,logs}" >&2 && return 1 ;;
   esac
 }
 

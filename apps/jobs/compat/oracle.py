@@ -81,7 +81,7 @@ def main(seeds):
     for seed in seeds:
         chance = random.Random(seed)
         with tempfile.TemporaryDirectory() as directory:
-            ours = ["target/release/jobs", "serve", "--data-dir", directory, "--listen", "127.0.0.1:11410"]
+            ours = ["target/release/little-raft-jobs", "serve", "--data-dir", directory, "--listen", "127.0.0.1:11410"]
             ours = Side([*ours, "--members", "1=127.0.0.1:11411"], 11410)
             theirs = Side(["beanstalkd", "-l", "127.0.0.1", "-p", "11409"], 11409)
             try:

@@ -19,7 +19,7 @@ import urllib.request
 import duckdb
 
 HERE = pathlib.Path(__file__).parent
-PROGRAM = f"target/{os.environ.get('PROFILE', 'release')}/logs"
+PROGRAM = f"target/{os.environ.get('PROFILE', 'release')}/little-raft-logs"
 PORT = 11560
 WINSTON = 1_000
 OPENTELEMETRY = 1_000

@@ -17,7 +17,7 @@ import urllib.parse
 
 import duckdb
 
-PROGRAM = f"target/{os.environ.get('PROFILE', 'release')}/logs"
+PROGRAM = f"target/{os.environ.get('PROFILE', 'release')}/little-raft-logs"
 PORT = 11580
 GB = float(sys.argv[1]) if len(sys.argv) > 1 else 10
 HOUR = 3_600 * 10**9

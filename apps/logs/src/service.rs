@@ -136,7 +136,8 @@ impl Service {
                 Some(policy) => {
                     return apps_common::log!(
                         "warning: the cluster's retention and authentication policy is `{policy}`, \
-                         which differs from this replica's flags; change it with `logs policy`"
+                         which differs from this replica's flags; change it with \
+                         `little-raft-logs policy`"
                     );
                 }
                 None => tokio::time::sleep(FULL_DISK_INTERVAL).await,

@@ -8,7 +8,7 @@ use std::{fs, thread};
 use crate::common::archived::{Archived, eventually};
 use crate::common::program::Program;
 
-const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 
 fn send_request(jobs: &Program, request: &str) -> String {
     eventually(|| {

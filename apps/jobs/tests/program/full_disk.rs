@@ -5,7 +5,7 @@
 use crate::common::full_disk::{App, Cluster, Keys, Response, ensure};
 use crate::common::program::Program;
 
-const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 
 fn put(jobs: &Program, _: u64, bytes: usize) -> Response<u64> {
     let body = "x".repeat(bytes);

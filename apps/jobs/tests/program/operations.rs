@@ -11,7 +11,7 @@ use crate::common::archived::{Archived, eventually};
 use crate::common::program::{Program, free_address};
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
-const JOBS: &str = env!("CARGO_BIN_EXE_jobs");
+const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";
 
 fn cluster(size: u64) -> Archived {

@@ -26,7 +26,7 @@ fn lines(logs: &Program) -> Vec<Value> {
 
 #[test]
 fn restore_discards_lines_after_the_chosen_time() {
-    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_little-raft-logs"), 1);
     let logs = cluster.start(&[]).remove(0);
     push(&logs, "old");
     let before = cluster.moment();
@@ -50,7 +50,7 @@ fn restore_discards_lines_after_the_chosen_time() {
 
 #[test]
 fn wiped_cluster_logs_a_working_restore_command() {
-    let cluster = Archived::new(env!("CARGO_BIN_EXE_logs"), 1);
+    let cluster = Archived::new(env!("CARGO_BIN_EXE_little-raft-logs"), 1);
     let logs = cluster.start(&[]);
     push(&logs[0], "old");
     let logs = cluster.lose_all_disks(logs);

@@ -6,7 +6,7 @@ use crate::common::data_dir::{self, ensure};
 use crate::common::program::Program;
 use serde_json::json;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 
 #[test]
 fn old_layout_is_rejected() {

@@ -40,7 +40,7 @@ fn chunk_files(disk: &Disk) -> usize {
 #[test]
 fn cluster_survives_full_disks() {
     let app = App {
-        binary: env!("CARGO_BIN_EXE_logs"),
+        binary: env!("CARGO_BIN_EXE_little-raft-logs"),
         // With this limit, a chunk has 512 KiB.
         flags: &["--retention-mib=8"],
         is_durable: true,

@@ -9,7 +9,7 @@ use crate::common::archived::{Archived, eventually};
 use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 const QUERY: &str = "GET /loki/api/v1/query_range?query=%7B%7D&start=0";
 
 fn push(logs: &Program, age_days: u64) -> (u16, String) {
@@ -37,7 +37,7 @@ fn retention_changes_only_by_command() {
     push_until_accepted(&logs, 10);
     push_until_accepted(&logs, 0);
     assert_eq!(logs.call(QUERY, "").1.matches("age ").count(), 3);
-    eventually(|| ensure(logs.log().contains("logs policy"), logs.log()));
+    eventually(|| ensure(logs.log().contains("little-raft-logs policy"), logs.log()));
 
     let policy = cluster.run(&["policy", "--retention-hours=24"]).unwrap();
     let expected = "--retention-hours 24 --retention-mib 10240 --require-auth false";

@@ -7,7 +7,7 @@ use crate::common::archived::{Archived, eventually};
 use crate::common::tls;
 use apps_common::Connector;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_logs");
+const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 
 #[test]
 fn relp_and_tail_use_tls() {

@@ -5,7 +5,10 @@ use crate::common::program::Program;
 
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {
-    let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &["--allow-host=logs.test"]);
+    let logs = Program::start(
+        env!("CARGO_BIN_EXE_little-raft-logs"),
+        &["--allow-host=logs.test"],
+    );
     let web_socket = [
         "Host: localhost",
         "Origin: https://evil.test",
@@ -26,7 +29,7 @@ fn unknown_origins_and_hosts_are_rejected() {
 
 #[test]
 fn invalid_relp_connections_do_not_flood_the_log() {
-    let logs = Program::start(env!("CARGO_BIN_EXE_logs"), &[]);
+    let logs = Program::start(env!("CARGO_BIN_EXE_little-raft-logs"), &[]);
     for _ in 0..20 {
         assert_eq!(logs.status("1 syslog no-length", &[]), None);
     }

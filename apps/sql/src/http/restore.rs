@@ -110,8 +110,8 @@ fn fetch(service: &Service, name: &str, at: SystemTime) -> Result<ArchivedDataba
     let state = service.state();
     let directory = state.databases.directory();
     if free_bytes(directory)? < total_bytes(service) + SPARE_BYTES {
-        let text = "not enough disk space on the leader to replay all databases; run `sql export` on \
-             another host and upload the file";
+        let text = "not enough disk space on the leader to replay all databases; run \
+             `little-raft-sql export` on another host and upload the file";
         return Err(Failure::new("SQLITE_FULL", text));
     }
     apps_common::log!(

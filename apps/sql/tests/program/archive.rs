@@ -7,7 +7,7 @@ use crate::common::archived::{Archived, eventually, now};
 use crate::common::program::Program;
 use serde_json::{Value, json};
 
-const SQL: &str = env!("CARGO_BIN_EXE_sql");
+const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 
 /// Runs a statement and returns the first value of its result.
 fn run(sql: &Program, name: &str, statement: &str) -> Value {

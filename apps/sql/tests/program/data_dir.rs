@@ -4,7 +4,7 @@ use crate::common::data_dir::{self, ensure};
 use crate::common::program::Program;
 use serde_json::{Value, json};
 
-const SQL: &str = env!("CARGO_BIN_EXE_sql");
+const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 
 /// Runs a statement and returns its rows.
 fn execute(sql: &Program, headers: &str, statement: &str) -> Result<Vec<Value>, String> {

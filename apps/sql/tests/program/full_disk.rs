@@ -44,7 +44,7 @@ fn delete(sql: &Program, id: u64) -> Response<()> {
 #[test]
 fn cluster_survives_full_disks() {
     let app = App {
-        binary: env!("CARGO_BIN_EXE_sql"),
+        binary: env!("CARGO_BIN_EXE_little-raft-sql"),
         flags: &[],
         is_durable: true,
         rejection: "SQLITE_FULL",

@@ -11,7 +11,7 @@ use crate::common::data_dir::ensure;
 use crate::common::program::{Program, free_address};
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
-const SQL: &str = env!("CARGO_BIN_EXE_sql");
+const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 const BODY: &str =
     r#"{"requests": [{"type": "execute", "stmt": {"sql": "CREATE TABLE IF NOT EXISTS t (x)"}}]}"#;
 const OK: &str = r#""type":"ok""#;

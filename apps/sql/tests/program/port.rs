@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 
 use crate::common::program::Program;
 
-const SQL: &str = env!("CARGO_BIN_EXE_sql");
+const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {
