@@ -45,7 +45,7 @@ pub struct ReplicaOptions {
     /// Data directory of this replica
     #[arg(long, help_heading = "Storage")]
     pub data_dir: PathBuf,
-    /// Address to listen on for client connections
+    /// Address to listen on for client connections. 0.0.0.0 also accepts IPv6
     #[arg(long, help_heading = "Client API")]
     pub listen: String,
     /// Disable self-healing: do not restore corrupt data from the other replicas automatically

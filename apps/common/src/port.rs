@@ -32,7 +32,10 @@ static REJECTED: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 /// # Errors
 /// Returns an error if the address cannot be bound. The message includes the address.
 pub async fn bind(address: &str) -> Result<TcpListener, String> {
-    let listener = TcpListener::bind(address).await;
+    let listener = match address.parse() {
+        Ok(literal) => TcpListener::bind(socket::dual_stack(literal)).await,
+        Err(_) => TcpListener::bind(address).await,
+    };
     listener.map_err(|error| format!("cannot listen on {address}: {error}"))
 }
 
@@ -151,5 +154,23 @@ fn check_fd_limit(listener: &TcpListener) -> io::Result<()> {
             "open file limit reached (limit: {files}, reserved for the replica: {reserve}); raise \
              it with `ulimit -n`, or with `LimitNOFILE` in the systemd unit"
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn wildcard_accepts_every_protocol_of_the_host() {
+        let listener = bind("0.0.0.0:0").await.unwrap();
+        let number = listener.local_addr().unwrap().port();
+        let mut port = Port::new(listener).unwrap();
+        for host in ["127.0.0.1", "::1"] {
+            if TcpListener::bind((host, 0)).await.is_ok() {
+                let client = TcpStream::connect((host, number)).await.unwrap();
+                assert_eq!(port.accept().await.1, client.local_addr().unwrap());
+            }
+        }
     }
 }

@@ -1,11 +1,11 @@
 //! Socket settings and process limits for a TCP port with many clients.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream};
 
 /// The open file limit to request on macOS, where the hard limit may be reported as unlimited.
@@ -28,6 +28,26 @@ pub fn raise_file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(FILES_MAX)
 }
 
+/// Returns the address to bind for a configured one. As in etcd, `0.0.0.0` also accepts IPv6, unless
+/// the host lacks IPv6 or keeps the two protocols on separate sockets (`net.ipv6.bindv6only`).
+pub fn dual_stack(address: SocketAddr) -> SocketAddr {
+    let is_supported = || {
+        let socket = Socket::new(Domain::IPV6, Type::STREAM, None);
+        matches!(socket.and_then(|socket| socket.only_v6()), Ok(false))
+    };
+    if address.ip() == Ipv4Addr::UNSPECIFIED && is_supported() {
+        (Ipv6Addr::UNSPECIFIED, address.port()).into()
+    } else {
+        address
+    }
+}
+
+/// Converts the IPv4-mapped address of a [dual-stack](dual_stack) connection to an IPv4 address.
+pub fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
 /// Increases the listen backlog.
 ///
 /// # Errors
@@ -46,5 +66,5 @@ pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr
     // These fail only if the client has disconnected, in which case the next read fails too.
     let _ = stream.set_nodelay(true);
     let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
-    Ok((stream, from))
+    Ok((stream, canonical(from)))
 }

@@ -136,7 +136,7 @@ impl ClientLimits {
     /// Registers an anonymous connection, waiting for a free slot if necessary.
     async fn connection(&self, stream: &Stream) -> Connection {
         let address = match stream {
-            Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
+            Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip().to_canonical()),
             Either::Right(_) => None,
         };
         let login = self.anonymous.add(address).await;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-use apps_common::socket::{accept, raise_backlog};
+use apps_common::socket::{accept, dual_stack, raise_backlog};
 use rustix::io::Errno;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
@@ -30,7 +30,7 @@ impl Listener {
     pub async fn new(address: &Address) -> io::Result<Self> {
         match address {
             Address::Tcp(address) => {
-                let port = TcpListener::bind(*address).await?;
+                let port = TcpListener::bind(dual_stack(*address)).await?;
                 raise_backlog(&port)?;
                 Ok(port.into())
             }

@@ -98,7 +98,9 @@ impl Handshakes {
             return Some(Either::Left(stream));
         }
         let client = match &stream {
-            Either::Left(stream) => stream.peer_addr().ok()?.to_string(),
+            Either::Left(stream) => {
+                apps_common::socket::canonical(stream.peer_addr().ok()?).to_string()
+            }
             Either::Right(_) => "a local socket".into(),
         };
         let config = match server_config(&self.certificates) {

@@ -22,6 +22,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use apps_common::socket::dual_stack;
 use littleraft::config::{Config as ReplicaConfig, Timing};
 use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
@@ -181,7 +182,7 @@ async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), 
 /// replica does not bind the ports until it has opened its data directory.
 fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
     for address in &config.peer_addresses {
-        std::net::TcpListener::bind(*address).map_err(|source| ServeError::Listen {
+        std::net::TcpListener::bind(dual_stack(*address)).map_err(|source| ServeError::Listen {
             address: Address::Tcp(*address),
             flag: "--listen-peer-urls",
             source,
@@ -400,7 +401,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         election: config.election_timeout,
     };
     for address in &config.peer_addresses {
-        builder = builder.listen(address.to_string());
+        builder = builder.listen(dual_stack(*address));
     }
     builder
         .data_dir(&config.data_dir)

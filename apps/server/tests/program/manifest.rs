@@ -13,21 +13,25 @@ const PEERS: &str = "little-raft-peers.default.svc";
 struct Network([[String; 2]; 5]);
 
 impl Network {
+    /// Uses IPv6 if the host has it, which the manifest's `0.0.0.0` must then accept.
     fn new() -> Self {
-        let address = |_| format!("127.0.0.1:{}", free_port());
+        let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+        let host = if has_ipv6 { "[::1]" } else { "127.0.0.1" };
+        let address = |_| format!("{host}:{}", free_port());
         Self(std::array::from_fn(|_| std::array::from_fn(address)))
     }
 
     fn start_pod(&self, ordinal: usize) -> Server {
         let volume = TestDir::new();
         let [client, peer] = &self.0[ordinal];
+        let wildcard = |address: &str| format!("0.0.0.0:{}", address.rsplit(':').next().unwrap());
         let localize = |arg: String| {
             let mut arg = arg
                 .replace("$(POD)", &format!("little-raft-{ordinal}"))
                 .replace("$(PEERS)", PEERS)
                 .replace("=/data/", &format!("={}/", volume.0.display()))
-                .replace("0.0.0.0:2379", client)
-                .replace("0.0.0.0:2380", peer);
+                .replace("0.0.0.0:2379", &wildcard(client))
+                .replace("0.0.0.0:2380", &wildcard(peer));
             for (pod, [client, peer]) in self.0.iter().enumerate() {
                 let host = format!("little-raft-{pod}.{PEERS}");
                 arg = arg
