@@ -110,6 +110,27 @@ async fn identical_syslog_messages_are_all_stored() {
 }
 
 #[tokio::test]
+async fn only_retransmitted_syslog_messages_are_dropped() {
+    let client = Client::new();
+    for (uuid, host, text) in [
+        ("", "one", "a"),
+        ("", "one", "a"),
+        ("", "one", "b"),
+        ("7", "one", "c"),
+        ("7", "one", "d"),
+        ("7", "two", "d"),
+        ("7", "one", "c"),
+        ("8", "one", "c"),
+    ] {
+        let message = format!(r#"<13>1 - {host} mail - - [little-raft uuid="{uuid}"] {text}"#);
+        assert!(relp(&client, &message).await);
+    }
+    let mut texts = client.texts().await;
+    texts.sort();
+    assert_eq!(texts, ["a", "a", "b", "c", "c", "d", "d"]);
+}
+
+#[tokio::test]
 async fn idle_clients_are_disconnected() {
     let client = Client::new();
     // Until the cluster has a policy, requests wait for the replica, which uses real time.

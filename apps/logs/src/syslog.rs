@@ -5,7 +5,7 @@ use syslog_loose::{Variant, parse_message};
 use crate::line::{Batch, Labels, Record, Time, name};
 use crate::rejection::{FUTURE_MAX, LINE_BYTES_MAX};
 
-/// The ID of the structured data element that holds a message's idempotency key.
+/// The ID of the structured data element that holds a message's UUID.
 const ELEMENT: &str = "little-raft";
 /// The maximum length of a host or app name in bytes, as in RFC 5424.
 const NAME_BYTES_MAX: usize = 255;
@@ -32,9 +32,11 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
         .structured_data
         .iter()
         .filter(|element| element.id == ELEMENT);
-    let uuid = elements
+    let has_uuid = elements
         .flat_map(|element| element.params())
-        .find(|(key, _)| **key == "uuid");
+        .any(|(key, uuid)| *key == "uuid" && !uuid.trim().is_empty());
+    // The key covers the whole message, because a misconfigured sender may repeat a UUID.
+    let name = has_uuid.then(|| name(text.as_bytes()));
     let text = cut(message.msg.trim_start(), LINE_BYTES_MAX);
     let line = Record {
         time,
@@ -42,7 +44,7 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
         metadata: Labels::default(),
     };
     Batch {
-        name: uuid.map(|(_, uuid)| name(uuid.as_bytes())),
+        name,
         // Syslog timestamps may have a resolution of one second, and each message is a separate
         // batch, so identical lines are not necessarily duplicates. Only the UUID identifies a
         // duplicate.

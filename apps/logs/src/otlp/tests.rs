@@ -76,6 +76,15 @@ async fn both_formats_are_accepted_plain_or_compressed() {
 }
 
 #[tokio::test]
+async fn identical_records_without_timestamps_are_all_stored() {
+    let client = Client::new();
+    let body = request(&[], &[record(0, "tick")]);
+    let exports = [(); 20].map(|()| export(&client, JSON, "identity", &body));
+    futures_util::future::join_all(exports).await;
+    assert_eq!(client.texts().await, ["tick"; 20]);
+}
+
+#[tokio::test]
 async fn response_counts_rejected_lines() {
     let client = Client::new();
     let records = [record(client.service.time(), "new"), record(1, "old")];
