@@ -102,7 +102,7 @@ def log_with_python(port, count):
 
 def read(port, query):
     """Returns all lines that match a query, in commit order."""
-    answer = get(port, "loki/api/v1/query_range", query=query, limit=1_000_000, direction="forward")
+    answer = get(port, "loki/api/v1/query_range", query=query, limit=100_000, direction="forward")
     streams = json.loads(answer)["data"]["result"]
     assert len(streams) <= 1, [stream["stream"] for stream in streams]
     return [text for stream in streams for _, text in stream["values"]]

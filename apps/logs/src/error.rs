@@ -4,12 +4,14 @@ use std::fmt::Display;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use thiserror::Error;
 
 use crate::compute::EvalError;
 use crate::logs::SelectError;
 
 /// An error response with a status and a message.
-#[derive(Debug)]
+#[derive(Debug, Error)]
+#[error("{1}")]
 pub struct HttpError(StatusCode, String);
 
 impl HttpError {

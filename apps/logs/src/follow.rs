@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, stdout};
 use std::time::Duration;
 
 use apps_common::Connector;
-use axum::http::HeaderValue;
 use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderValue, StatusCode};
 use chrono::{DateTime, SecondsFormat};
 use futures_util::StreamExt;
 use serde::Deserialize;
@@ -16,6 +16,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::line::{Labels, Time};
 use crate::logql::DETECTED_LEVEL;
+use crate::params::LIMIT_MAX;
 use crate::tenant;
 
 /// The backoff between connection attempts.
@@ -36,7 +37,8 @@ struct Stream {
 /// replica if the connection is lost.
 ///
 /// # Errors
-/// Returns an error if the first connection attempt fails.
+/// Returns an error if the first connection attempt fails, or if the missed lines exceed the size
+/// limit of a result.
 pub async fn follow(
     connector: &Connector,
     addresses: &[String],
@@ -66,7 +68,9 @@ pub async fn follow(
         };
         let mut socket = match connect.await {
             Ok((socket, _)) => socket,
-            Err(HttpError::Http(answer)) if !was_connected => {
+            Err(HttpError::Http(answer))
+                if !was_connected || answer.status() == StatusCode::BAD_REQUEST =>
+            {
                 let reason = answer.into_body().unwrap_or_default();
                 return Err(String::from_utf8_lossy(&reason).into());
             }
@@ -87,8 +91,8 @@ pub async fn follow(
                 start = start.max(time + 1);
             }
         }
-        // After reconnecting, print every line that arrived in the meantime.
-        limit = usize::MAX;
+        // After reconnecting, print the lines that arrived in the meantime.
+        limit = LIMIT_MAX;
     }
     Ok(())
 }

@@ -52,7 +52,7 @@ async fn rest(mut connection: DuplexStream) -> String {
 }
 
 /// Sends one RELP message and returns whether it was acknowledged.
-async fn relp(client: &Client, text: &str) -> bool {
+pub async fn relp(client: &Client, text: &str) -> bool {
     let sent = format!("1 syslog {} {text}\n2 close 0\n", text.len());
     let answer = rest(connect(client, &sent).await).await;
     answer.contains("200 OK")
@@ -215,9 +215,13 @@ async fn no_part_of_a_compressed_body_is_dropped() {
 #[tokio::test]
 async fn query_size_is_limited() {
     let client = Client::new();
+    let pods = Vec::from_iter((0..2_000).map(|pod| format!("{pod}-shop-backend-{pod}")));
     for (form, status) in [
-        (format!("query={{}}{}", "|~`a`".repeat(32)), 200),
-        (format!("query={{}}{}", "|~`a`".repeat(33)), 400),
+        (format!("query={{{}a=``}}", "a=~`a`,".repeat(32)), 200),
+        (format!("query={{{}a=``}}", "a=~`a`,".repeat(33)), 400),
+        ("query={a=~`.{1000}`}".to_owned(), 200),
+        (format!("query={{a=~`{}`}}", pods.join("|")), 200),
+        (r"query={a=~`\pL{100}`}".to_owned(), 400),
         ("match[]={a=~`a`}&".repeat(33), 400),
         (format!("query={{}}{}", "!=`a`".repeat(20_000)), 413),
     ] {

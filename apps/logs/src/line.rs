@@ -93,7 +93,7 @@ impl Labels {
     /// get the suffix `_extracted` if they collide with a stream label.
     pub fn metadata(&self, metadata: impl IntoIterator<Item = (String, String)>) -> Self {
         let rename = |(name, value): (String, String)| {
-            let name = label_name(&name);
+            let name = metadata_name(&name);
             match self.get(&name) {
                 Some(_) => (name + "_extracted", value),
                 None => (name, value),
@@ -121,6 +121,22 @@ pub fn label_bytes((name, value): (&str, &str)) -> usize {
 /// Replaces the characters that are not valid in a label name with underscores.
 pub fn label_name(name: &str) -> String {
     name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "_")
+}
+
+/// Converts the name of metadata or of an OTLP attribute to a label name, as Loki does.
+pub fn metadata_name(name: &str) -> String {
+    let name = label_name(name);
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
+        format!("key_{name}")
+    } else {
+        name
+    }
+}
+
+/// Returns whether Loki accepts `name` as a label name.
+pub fn is_label_name(name: &str) -> bool {
+    name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// A line as received from its source.

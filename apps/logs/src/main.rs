@@ -28,6 +28,9 @@ mod query;
 mod query_tests;
 mod rejection;
 mod relp;
+mod response;
+#[cfg(test)]
+mod result_tests;
 mod service;
 #[cfg(test)]
 mod simulated;
@@ -44,6 +47,7 @@ mod tenant_tests;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unsupported;
 mod users;
 
 use std::error::Error;
@@ -57,7 +61,7 @@ use apps_common::{
 };
 use axum::Router;
 use axum::http::HeaderValue;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn_with_state, map_request};
 use axum::routing::{any, get, post};
 use clap::Parser;
 use mimalloc::MiMalloc;
@@ -234,6 +238,7 @@ fn router(service: Arc<Service>, users: Option<Users>) -> Router {
     let router = Router::new()
         .nest("/loki/api/v1", api)
         .route("/otlp/v1/logs", post(otlp::export))
+        .layer(map_request(unsupported::check_headers))
         .route("/metrics", get(status::metrics));
     let router = match users {
         // Readiness probes need no authentication.

@@ -14,14 +14,14 @@ use crate::error::HttpError;
 use crate::line::{Labels, TIME_MAX, Time};
 use crate::logql::{Expr, Query, duration};
 use crate::service::Service;
+use crate::unsupported::check_parameter;
 
 const SECOND: Time = 1_000_000_000;
 /// The maximum number of lines in a response.
-const LIMIT_MAX: usize = 1_000_000;
+pub const LIMIT_MAX: usize = 100_000;
 /// The maximum size of a form in bytes. URLs have the same limit.
 const FORM_BYTES_MAX: usize = 64 << 10;
-/// The maximum number of regular expressions in a request. Each compiled expression may use up to
-/// 10 MiB of memory.
+/// The maximum number of regular expressions in a request, which limits their memory usage.
 const REGEXES_MAX: usize = 32;
 const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -47,6 +47,9 @@ impl FromRequest<Arc<Service>> for Params {
         }
         let mut params = Self::parse(&body);
         params.0.extend(address.0);
+        for (name, value) in &params.0 {
+            check_parameter(name, value)?;
+        }
         if params.regexes() > REGEXES_MAX {
             let reason = format!("too many regular expressions (limit: {REGEXES_MAX})");
             return Err(HttpError::bad(reason));
@@ -96,7 +99,9 @@ impl Params {
         let is_query = |name: &str| ["query", "match[]", "match"].contains(&name);
         let queries = self.0.iter();
         let queries = queries.filter(|(name, value)| is_query(name) && !value.is_empty());
-        let queries: Result<Vec<_>, _> = queries.map(|(_, text)| Query::parse(text)).collect();
+        let queries: Result<Vec<_>, _> = queries
+            .map(|(_, text)| Query::parse_selector(text))
+            .collect();
         let queries = queries.map_err(HttpError::bad)?;
         Ok(move |labels: &Labels| {
             queries.is_empty() || queries.iter().any(|query| query.selects(labels))
@@ -144,7 +149,13 @@ impl Params {
     pub fn limit(&self) -> Result<usize, HttpError> {
         let limit = self.get("limit").map_or(Ok(100), usize::from_str);
         let limit = limit.map_err(|error| HttpError::bad(format!("invalid limit: {error}")))?;
-        Ok(limit.min(LIMIT_MAX))
+        if limit > LIMIT_MAX {
+            return Err(HttpError::bad(format!(
+                "max entries limit per query exceeded ({limit} > {LIMIT_MAX}); page through the \
+                 lines with `start` and `end`"
+            )));
+        }
+        Ok(limit)
     }
 
     /// Returns whether the newest lines come first.
@@ -182,7 +193,10 @@ fn time(text: &str) -> Result<Time, HttpError> {
 /// precisely.
 fn seconds(text: &str) -> Option<Time> {
     let seconds: f64 = text.parse().ok()?;
-    Some(((seconds * 1e6).round() as Time).saturating_mul(1_000))
+    let microseconds = (seconds * 1e6).round() as Time;
+    seconds
+        .is_finite()
+        .then(|| microseconds.saturating_mul(1_000))
 }
 
 #[cfg(test)]

@@ -9,30 +9,22 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use crate::compute::{EvalTimes, Series, evaluate};
 use crate::error::HttpError;
 use crate::line::{Labels, Line, Time};
 use crate::logql::{self, Entry, Expr, Query};
-use crate::logs::{ANSWER_BYTES_MAX, IsCanceled, Logs, SelectError, StreamSize, check_canceled};
+use crate::logs::{IsCanceled, Logs, RESULT_BYTES_MAX, SelectError, StreamSize, check_canceled};
+use crate::memory::MemoryPermit;
 use crate::params::Params;
+use crate::response::success;
 use crate::service::Service;
 use crate::streams::{Encoding, Stream, streams};
 use crate::tenant::Tenants;
 
 type HttpResult = Result<Response, HttpError>;
-
-fn success(data: impl Serialize) -> Response {
-    #[derive(Serialize)]
-    struct Success<T> {
-        status: &'static str,
-        data: T,
-    }
-    let status = "success";
-    Json(Success { status, data }).into_response()
-}
 
 /// The field order matters, because Grafana must read the flags before the result.
 #[derive(Serialize)]
@@ -45,6 +37,32 @@ struct Streams<'a> {
     stats: Value,
 }
 
+/// The result of a metric query. It borrows the series, because a JSON tree of them would be many
+/// times larger.
+#[derive(Serialize)]
+#[serde(tag = "resultType", content = "result", rename_all = "camelCase")]
+enum Samples<'a> {
+    Matrix(Vec<RangeSeries<'a>>),
+    Vector(Vec<InstantSeries<'a>>),
+}
+
+#[derive(Serialize)]
+struct RangeSeries<'a> {
+    metric: &'a Labels,
+    #[serde(serialize_with = "serialize_points")]
+    values: &'a Series,
+}
+
+#[derive(Serialize)]
+struct InstantSeries<'a> {
+    metric: &'a Labels,
+    value: Option<(f64, String)>,
+}
+
+fn serialize_points<S: Serializer>(series: &Series, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_seq(series.iter().map(written))
+}
+
 /// Runs a log query or a metric query over a time range.
 pub async fn query_range(
     State(service): State<Arc<Service>>,
@@ -53,6 +71,7 @@ pub async fn query_range(
     params: Params,
 ) -> HttpResult {
     let (now, encoding) = (service.time(), Encoding::of(&headers));
+    let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.expr()? {
         Expr::Lines(query) => {
             let (times, is_backward) = (params.times(now)?, params.is_backward()?);
@@ -68,21 +87,21 @@ pub async fn query_range(
                 has,
                 is_canceled,
             )?;
-            Ok(success(Streams {
+            let entries = entries(&query, &lines, is_canceled)?;
+            let data = Streams {
                 encoding_flags: encoding.flags(),
                 result_type: "streams",
-                result: streams(&entries(&query, &lines, is_canceled)?, encoding),
+                result: streams(&entries, encoding),
                 stats: json!({}),
-            }))
+            };
+            success(data, permit)
         }
         Expr::Numbers(metric) => {
             let series = evaluate(logs, &metric, params.eval_times(now)?, is_canceled)?;
-            let one = |(labels, series): &(Labels, Series)| {
-                let numbers: Vec<_> = series.iter().map(written).collect();
-                json!({ "metric": labels, "values": numbers })
-            };
-            let result: Vec<_> = series.iter().map(one).collect();
-            Ok(success(json!({ "resultType": "matrix", "result": result })))
+            let series = series
+                .iter()
+                .map(|(metric, values)| RangeSeries { metric, values });
+            success(Samples::Matrix(series.collect()), permit)
         }
     };
     service.read(tenants, inspect).await
@@ -94,25 +113,20 @@ pub async fn query(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    let time = params.time(service.time())?;
+    let (time, permit) = (params.time(service.time())?, service.memory.permit());
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let Expr::Numbers(metric) = params.expr()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
             return Err(HttpError::bad(reason));
         };
         let series = evaluate(logs, &metric, EvalTimes::one(time), is_canceled)?;
-        Ok(vector(&series))
+        let series = series.iter().map(|(metric, points)| InstantSeries {
+            metric,
+            value: points.first().map(written),
+        });
+        success(Samples::Vector(series.collect()), permit)
     };
     service.read(tenants, inspect).await
-}
-
-fn vector(series: &[(Labels, Series)]) -> Response {
-    let one = |(labels, series): &(Labels, Series)| {
-        let number = series.iter().map(written).next();
-        json!({ "metric": labels, "value": number })
-    };
-    let result: Vec<_> = series.iter().map(one).collect();
-    success(json!({ "resultType": "vector", "result": result }))
 }
 
 /// Runs the pipeline on the selected lines. Selection does not keep the pipeline's output, because
@@ -126,7 +140,7 @@ fn entries<'a>(
     for entry in lines.iter().filter_map(|line| query.process(line)) {
         check_canceled(is_canceled)?;
         bytes += entry.bytes();
-        if bytes > ANSWER_BYTES_MAX {
+        if bytes > RESULT_BYTES_MAX {
             return Err(SelectError::TooLarge);
         }
         entries.push(entry);
@@ -150,10 +164,10 @@ pub async fn format_query(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
+    let permit = service.memory.permit();
     let inspect = move |_: &Logs, _: IsCanceled<'_>| {
-        logql::format(params.text()?)
-            .map(success)
-            .map_err(HttpError::bad)
+        let formatted = logql::format(params.text()?).map_err(HttpError::bad)?;
+        success(formatted, permit)
     };
     service.read(tenants, inspect).await
 }
@@ -172,13 +186,13 @@ async fn from_labels(
     service: &Service,
     tenants: Tenants,
     params: Params,
-    list: impl Fn(Vec<&Labels>) -> Value + Send + 'static,
+    list: impl FnOnce(Vec<&Labels>, MemoryPermit) -> HttpResult + Send + 'static,
 ) -> HttpResult {
-    let now = service.time();
+    let (now, permit) = (service.time(), service.memory.permit());
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let streams = requested_streams(logs, &params, now, is_canceled)?;
         let labels = streams.iter().map(|stream| &*stream.labels);
-        Ok(success(list(labels.collect())))
+        list(labels.collect(), permit)
     };
     service.read(tenants, inspect).await
 }
@@ -189,9 +203,9 @@ pub async fn labels(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    let names = |all: Vec<&Labels>| {
+    let names = |all: Vec<&Labels>, permit| {
         let names = all.iter().flat_map(|labels| labels.iter());
-        json!(names.map(|(name, _)| name).collect::<BTreeSet<_>>())
+        success(BTreeSet::from_iter(names.map(|(name, _)| name)), permit)
     };
     from_labels(&service, tenants, params, names).await
 }
@@ -203,9 +217,9 @@ pub async fn values(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    let values = move |all: Vec<&Labels>| {
+    let values = move |all: Vec<&Labels>, permit| {
         let values = all.iter().filter_map(|labels| labels.get(&name));
-        json!(values.collect::<BTreeSet<_>>())
+        success(BTreeSet::from_iter(values), permit)
     };
     from_labels(&service, tenants, params, values).await
 }
@@ -216,7 +230,10 @@ pub async fn series(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    from_labels(&service, tenants, params, |all| json!(all)).await
+    from_labels(&service, tenants, params, |all, permit| {
+        success(all, permit)
+    })
+    .await
 }
 
 /// Returns the number of streams, lines and bytes.
@@ -244,7 +261,7 @@ mod tests {
     #[test]
     fn pipeline_output_is_limited_and_cancelable() {
         // The lines are just within the limit, but share their memory.
-        let padding = "x".repeat(ANSWER_BYTES_MAX / 1_000 - 1_000);
+        let padding = "x".repeat(RESULT_BYTES_MAX / 1_000 - 1_000);
         let labels = Labels::from_iter([("app".to_owned(), padding)]);
         let lines = vec![Line::without_text(labels.into()); 1_000];
         let run = |length, is_canceled| {

@@ -6,7 +6,7 @@ use std::fmt;
 use chrono::{DateTime, SecondsFormat};
 use thiserror::Error;
 
-use crate::line::{Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, Time};
+use crate::line::{Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, Time, is_label_name};
 
 /// The maximum size of a line in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
@@ -21,8 +21,12 @@ const SHOWN_MAX: usize = 1_000;
 /// The reason why a line is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 enum Reason {
-    #[error("a stream needs at least one label, as in {{app=\"mail\"}}")]
+    #[error(
+        "missing or malformed labels: a stream needs at least one label, as in {{app=\"mail\"}}"
+    )]
     NoLabels,
+    #[error("invalid name of a label or metadata; names must match [a-zA-Z_][a-zA-Z0-9_]*")]
+    InvalidName,
     #[error("labels too large: {0} bytes in memory (limit: {LABELS_BYTES_MAX})")]
     LargeLabels(usize),
     #[error("line too long: {0} bytes (limit: {LINE_BYTES_MAX})")]
@@ -94,14 +98,21 @@ fn stream_reason(labels: &Labels) -> Option<Reason> {
     match labels.bytes() {
         0 => Some(Reason::NoLabels),
         bytes if bytes > LABELS_BYTES_MAX => Some(Reason::LargeLabels(bytes)),
+        _ if has_invalid_name(labels) => Some(Reason::InvalidName),
         _ => None,
     }
+}
+
+fn has_invalid_name(labels: &Labels) -> bool {
+    labels.iter().any(|(name, _)| !is_label_name(name))
 }
 
 fn line_reason(line: &Record, now: Time, age_max: Time) -> Option<Reason> {
     let bytes = line.text.len() + line.metadata.bytes();
     if bytes > LINE_BYTES_MAX {
         Some(Reason::TooLong(bytes))
+    } else if has_invalid_name(&line.metadata) {
+        Some(Reason::InvalidName)
     } else if line.time == MALFORMED_TIME {
         Some(Reason::Malformed)
     } else if line.time > now.saturating_add(FUTURE_MAX) {

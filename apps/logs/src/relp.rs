@@ -49,10 +49,11 @@ pub async fn serve(
         let mut permit = service.memory.permit();
         let frames = timeout(IO_TIMEOUT, read_batch(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
-        let now = service.time();
+        service.catch_up().await.map_err(io::Error::other)?;
+        let (now, age_max) = (service.time(), service.policy().keep.age);
         let batches: Vec<_> = lines
             .clone()
-            .map(|frame| syslog::batch(&frame.data, now))
+            .map(|frame| syslog::batch(&frame.data, now, age_max))
             .collect();
         if !batches.is_empty() {
             // On failure, nothing is acknowledged, so the sender reconnects and resends the

@@ -281,6 +281,7 @@ impl Service {
         // Clone the state only after acquiring the permit, so that queued queries do not keep old
         // files and memory in use.
         let logs = self.logs().await.map_err(HttpError::unavailable)?;
+        let logs = logs.unexpired(self.time());
         let read = on_thread(turn, move |is_canceled| {
             inspect(
                 &logs.scoped(|labels| tenants.visible_labels(labels)),

@@ -65,7 +65,7 @@ struct More<'a> {
     parsed: &'a BTreeMap<String, String>,
 }
 
-/// Labels sorted by name. A response may hold a million of these, so a map would be too large.
+/// Labels sorted by name. A response may hold one of these per line, so a map would be too large.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Pairs<'a>(Box<[(&'a str, &'a str)]>);
 

@@ -10,8 +10,9 @@ const ELEMENT: &str = "little-raft";
 /// The maximum length of a host or app name in bytes, as in RFC 5424.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Converts a message to a batch of one line. A missing or future timestamp is replaced by `now`.
-pub fn batch(message: &[u8], now: Time) -> Batch {
+/// Converts a message to a batch of one line. A missing, future or expired timestamp is replaced
+/// by `now`, because RELP cannot reject a line, and queries do not return expired lines.
+pub fn batch(message: &[u8], now: Time, age_max: Time) -> Batch {
     let text = String::from_utf8_lossy(message);
     let message = parse_message(text.trim_end(), Variant::Either);
     let labels = [
@@ -27,7 +28,8 @@ pub fn batch(message: &[u8], now: Time) -> Batch {
         .timestamp
         .and_then(|time| time.timestamp_nanos_opt());
     let time = time.map(|time| time.max(0) as Time);
-    let time = time.filter(|time| *time <= now + FUTURE_MAX).unwrap_or(now);
+    let valid = now.saturating_sub(age_max)..=now + FUTURE_MAX;
+    let time = time.filter(|time| valid.contains(time)).unwrap_or(now);
     let elements = message
         .structured_data
         .iter()
@@ -69,7 +71,7 @@ mod tests {
             (&new[..], "notice", "sent", true),
             (old, "err", "lost", false),
         ] {
-            let batch = batch(message, 0);
+            let batch = batch(message, 0, 0);
             assert_eq!(batch.name.is_some(), has_name);
             let [(labels, lines)] = &batch.streams[..] else {
                 panic!("expected one stream: {batch:?}");
@@ -82,21 +84,22 @@ mod tests {
     #[test]
     fn long_name_is_truncated() {
         let message = format!("<13>1 - {} mail - - - sent", "x".repeat(100_000));
-        let batch = batch(message.as_bytes(), 0);
+        let batch = batch(message.as_bytes(), 0, 0);
         let host = batch.streams[0].0.get("host");
         assert_eq!(host.map(str::len), Some(NAME_BYTES_MAX));
     }
 
     #[test]
-    fn future_timestamp_is_replaced() {
+    fn future_or_expired_timestamp_is_replaced() {
         let message = b"<13>1 2026-12-21T04:00:00+00:00 one mail - - - sent";
         let sent = 1_797_825_600_000_000_000;
         for (now, expected) in [
             (sent + 5, sent),
+            (sent + 6, sent + 6),
             (sent - FUTURE_MAX, sent),
             (sent / 2, sent / 2),
         ] {
-            let batch = batch(message, now);
+            let batch = batch(message, now, 5);
             assert_eq!(batch.streams[0].1[0].time, expected);
         }
     }

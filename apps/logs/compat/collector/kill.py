@@ -18,6 +18,7 @@ from three import Three
 HERE = pathlib.Path(__file__).parent
 FILES = ["mail", "shop", "web", "worker"]
 LINES = 250_000
+PAGE = 50_000
 KILLS = 5
 SECONDS_MAX = 200
 
@@ -43,6 +44,20 @@ def lines(name):
     by their first bytes.
     """
     return [f"{name}: request {number} is done in {number * 7919 % 1000} ms" for number in range(LINES)]
+
+
+def read(port, query):
+    """Returns all lines that match a query, one page at a time."""
+    found, start = [], {}
+    while True:
+        answer = get(port, "loki/api/v1/query_range", query=query, limit=PAGE, direction="forward", **start)
+        [stream] = json.loads(answer)["data"]["result"]
+        values = stream["values"]
+        if len(values) < PAGE:
+            return found + [text for _, text in values]
+        # The next page repeats the last timestamp, which more lines may share.
+        start = {"start": values[-1][0]}
+        found += [text for timestamp, text in values if timestamp != start["start"]]
 
 
 def main():
@@ -72,10 +87,7 @@ def main():
 
         lost = repeated = 0
         for name in FILES:
-            query = f'{{log_file_name="{name}.log"}}'
-            answer = get(three.port, "loki/api/v1/query_range", query=query, limit=1_000_000, direction="forward")
-            [stream] = json.loads(answer)["data"]["result"]
-            found, expected = [text for _, text in stream["values"]], lines(name)
+            found, expected = read(three.port, f'{{log_file_name="{name}.log"}}'), lines(name)
             lost += len(set(expected) - set(found))
             repeated += len(found) - len(set(found))
             if found != expected:

@@ -3,6 +3,7 @@
 use thiserror::Error;
 
 use crate::line::Labels;
+use crate::logs::RESULT_BYTES_MAX;
 
 /// The maximum number of points per series, as in Loki.
 pub const SERIES_POINTS_MAX: u64 = 11_000;
@@ -10,7 +11,7 @@ pub const SERIES_POINTS_MAX: u64 = 11_000;
 /// than the number of points that a graph can display.
 const TOTAL_POINTS_MAX: usize = 500_000;
 /// The memory limit for the labels of all series.
-pub const LABEL_BYTES_MAX: usize = 256 << 20;
+pub const LABEL_BYTES_MAX: usize = RESULT_BYTES_MAX;
 /// The maximum number of unwrapped values, each of which takes 16 bytes.
 pub const SAMPLES_MAX: usize = 8_000_000;
 

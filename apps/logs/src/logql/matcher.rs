@@ -1,10 +1,15 @@
 //! Conditions on strings: label matchers and line filters.
 
-use ::regex::Regex;
+use ::regex::{Regex, RegexBuilder};
 
 use super::QueryError;
 use super::cursor::Cursor;
 use super::regex::translate;
+
+/// The size limit of a compiled regular expression. Repetitions let a short expression reach it.
+const REGEX_BYTES_MAX: usize = 1 << 20;
+/// The additional size per byte of the expression, which allows long lists of alternatives.
+const REGEX_BYTES_PER_BYTE: usize = 128;
 
 /// A condition on a label value or on the text of a line.
 #[derive(Clone, Debug)]
@@ -81,8 +86,10 @@ impl Matcher {
 
 impl Test {
     fn regex(text: &str) -> Result<Self, QueryError> {
-        let regex =
-            Regex::new(&translate(text)).map_err(|error| QueryError::Regex(error.to_string()))?;
+        let regex = RegexBuilder::new(&translate(text))
+            .size_limit(REGEX_BYTES_MAX + REGEX_BYTES_PER_BYTE * text.len())
+            .build()
+            .map_err(|error| QueryError::Regex(error.to_string()))?;
         Ok(Self::Regex(regex))
     }
 }

@@ -109,6 +109,18 @@ impl Query {
         Ok(query)
     }
 
+    /// Parses a stream selector.
+    ///
+    /// # Errors
+    /// Returns an error if the selector is invalid or is followed by a pipeline.
+    pub fn parse_selector(text: &str) -> Result<Self, QueryError> {
+        let query = Self::parse(text)?;
+        if !query.stages.is_empty() {
+            return Err(QueryError::Invalid("only label matchers are supported"));
+        }
+        Ok(query)
+    }
+
     fn take(rest: &mut Cursor<'_>) -> Result<Self, QueryError> {
         if !rest.skip("{") {
             return Err(rest.expected("{"));

@@ -20,7 +20,7 @@ use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
 pub use budget::StreamLimit;
 pub use policy::{HOUR, Policy, PolicyChange, Retention};
-pub use read::{ANSWER_BYTES_MAX, IsCanceled, ReadUnit, SelectError, StreamSize, check_canceled};
+pub use read::{IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StreamSize, check_canceled};
 
 /// The window in which a retried batch is deduplicated.
 const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
@@ -67,6 +67,9 @@ pub struct Logs {
     last_line: u64,
     last_stream: u32,
     last_chunk: u64,
+    /// The earliest timestamp that queries see. Only the read-only copies for queries set it.
+    #[serde(skip)]
+    visible_from: Time,
 }
 
 /// A distinct label set.

@@ -17,8 +17,8 @@ use crate::parquet::Times;
 
 /// The maximum number of parts that one query reads concurrently.
 const AT_ONCE_MAX: usize = 4;
-/// The memory limit for the lines of one response, including their labels.
-pub const ANSWER_BYTES_MAX: usize = 512 << 20;
+/// The size limit of a query result, both in memory and as JSON.
+pub const RESULT_BYTES_MAX: usize = 64 << 20;
 
 /// A callback that returns whether the client has disconnected.
 pub type IsCanceled<'a> = &'a (dyn Fn() -> bool + Sync);
@@ -30,7 +30,9 @@ pub enum SelectError {
     #[error(transparent)]
     File(#[from] io::Error),
     /// The result exceeds the response size limit.
-    #[error("result too large (limit: {ANSWER_BYTES_MAX} bytes); reduce the `limit` parameter")]
+    #[error(
+        "result too large (limit: {RESULT_BYTES_MAX} bytes); reduce `limit` or narrow the query"
+    )]
     TooLarge,
     /// The client has disconnected.
     #[error("client disconnected")]
@@ -91,6 +93,13 @@ impl Logs {
         self
     }
 
+    /// Returns a read-only copy without the lines that are older than the retention period. Such
+    /// lines remain stored until a push deletes their whole chunk.
+    pub fn unexpired(mut self, now: Time) -> Self {
+        self.visible_from = now.saturating_sub(self.policy.unwrap_or_default().keep.age);
+        self
+    }
+
     /// Returns the wanted streams that have lines in a time range, sorted by their labels.
     ///
     /// # Errors
@@ -132,6 +141,7 @@ impl Logs {
         is_backward: bool,
         wants: impl Fn(&Labels) -> bool,
     ) -> Vec<ReadUnit<'_>> {
+        let times = times.start.max(self.visible_from)..times.end;
         let streams = self
             .streams
             .iter()
@@ -206,7 +216,7 @@ impl Logs {
                 found.reverse();
             }
             found.truncate(limit);
-            if found.iter().map(Line::bytes).sum::<usize>() > ANSWER_BYTES_MAX {
+            if found.iter().map(Line::bytes).sum::<usize>() > RESULT_BYTES_MAX {
                 return Err(SelectError::TooLarge);
             }
             // Most queries need only the newest part. Queries that need more parts are I/O-bound,
@@ -272,8 +282,8 @@ impl ReadUnit<'_> {
     }
 
     /// Returns the timestamps of each wanted stream in ascending order, without reading the text of
-    /// the lines. If `share_points` returns `true` for the first and last timestamps, the first
-    /// timestamp is used for all lines.
+    /// the lines. If `share_points` returns `true` for the first and last timestamps, and the first
+    /// timestamp is in the time range, it is used for all lines.
     ///
     /// Returns `None` if the lines are not in a chunk yet, or if their metadata may contain a name
     /// for which `is_needed` returns `true`.
@@ -289,7 +299,7 @@ impl ReadUnit<'_> {
             Source::Chunk(chunk) if chunk.has_no_metadata(is_needed) => chunk,
             _ => return Ok(None),
         };
-        if share_points(self.first, self.last) {
+        if self.first >= self.times.start && share_points(self.first, self.last) {
             Ok(Some(chunk.first_times(&self.wanted)))
         } else {
             chunk.read_times(&self.times, &self.wanted).map(Some)

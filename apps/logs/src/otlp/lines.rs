@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::messages::{ExportRequest, KeyValue, LogRecord, Scope, Value};
 use crate::error::HttpError;
-use crate::line::{Labels, Record, Streams, Time, label_name};
+use crate::line::{Labels, Record, Streams, Time, metadata_name};
 use crate::text::lossy;
 
 /// The resource attributes that become labels, as in Loki's default configuration.
@@ -144,11 +144,7 @@ fn flatten(
         .filter(|attribute| !attribute.key.is_empty())
     {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
-        let key = label_name(&lossy(key));
-        let name = match prefix {
-            "" if key.starts_with(|c: char| c.is_ascii_digit()) => format!("key_{key}"),
-            _ => format!("{prefix}{key}"),
-        };
+        let name = metadata_name(&format!("{prefix}{}", lossy(key)));
         let value = value.unwrap_or_default();
         match value.value {
             Some(Value::Map(map)) => pairs.extend(flatten(&(name + "_"), map.values, budget)?),

@@ -65,3 +65,20 @@ fn replica_without_users_serves_nothing() {
     cluster.run(&["policy", "--require-auth=false"]).unwrap();
     assert_eq!(logs.call(QUERY, "").0, 200);
 }
+
+#[test]
+fn expired_lines_can_be_read_from_a_restored_cluster() {
+    let cluster = Archived::new(LOGS, 1);
+    // With this size limit, each line becomes a chunk, which can be deleted.
+    let logs = cluster.start(&["--retention-hours=720", "--retention-mib=0"]);
+    push_until_accepted(&logs[0], 20);
+    let before = cluster.moment();
+    cluster.run(&["policy", "--retention-hours=24"]).unwrap();
+    assert!(!logs[0].call(QUERY, "").1.contains("age 20"));
+    drop(logs);
+
+    cluster.restore(&before);
+    let logs = cluster.start(&[]);
+    cluster.run(&["policy", "--retention-hours=9999"]).unwrap();
+    assert!(logs[0].call(QUERY, "").1.contains("age 20"));
+}
