@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use apps_common::Isolated;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use thiserror::Error;
@@ -33,6 +34,12 @@ impl HttpError {
     /// Creates a 503 response, after which the client can retry.
     pub fn unavailable(reason: impl Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+}
+
+impl From<Isolated> for HttpError {
+    fn from(error: Isolated) -> Self {
+        Self::unavailable(error)
     }
 }
 

@@ -37,17 +37,22 @@ impl Client {
     }
 
     pub fn with(users: Option<Users>) -> Self {
+        Self::member(&MemoryCluster::new(), 1, 1, users)
+    }
+
+    /// Starts the replica `id` of a cluster with `size` replicas.
+    pub fn member(cluster: &MemoryCluster, id: u64, size: u64, users: Option<Users>) -> Self {
         let keep = Retention {
             age: HOUR,
             bytes: 1 << 20,
         };
         let (dir, local) = (tempfile::tempdir().unwrap(), LocalState::default());
         let shared = local.clone();
-        let replica = Replica::builder(1)
-            .members([(1, "in memory")])
+        let replica = Replica::builder(id)
+            .members((1..=size).map(|id| (id, format!("memory-{id}"))))
             .data_dir(dir.path())
             .storage(MemoryStorage::new())
-            .cluster(MemoryCluster::new().link(1))
+            .cluster(cluster.link(id))
             .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
         let metrics = Metrics::new(dir.path());
         let started = (replica.unwrap(), ArchiveHandle::default(), metrics);

@@ -10,6 +10,8 @@ mod follow;
 #[cfg(test)]
 mod http;
 #[cfg(test)]
+mod isolation_tests;
+#[cfg(test)]
 mod limit_tests;
 mod line;
 mod logql;

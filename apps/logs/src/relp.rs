@@ -60,8 +60,10 @@ pub async fn serve(
             // messages.
             service.disk.admit().map_err(io::Error::other)?;
             let start = Instant::now();
-            let pushed = service.push(service.command(batches)).await;
+            let push = service.push(service.command(batches));
+            let pushed = service.unless_isolated(push).await;
             service.metrics.observe("relp", start.elapsed());
+            let pushed = pushed.map_err(io::Error::other)?;
             if let Some(rejected) = pushed.map_err(io::Error::other)?.rejected_batch {
                 // Acknowledge the stored messages, so that the sender resends only the rejected
                 // messages.

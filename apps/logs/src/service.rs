@@ -8,8 +8,8 @@ use std::time::Duration;
 use std::{io, thread};
 
 use apps_common::{
-    ArchiveHandle, DiskSpace, Metrics, Recoverable, Recovery, ReplicaOptions, Restorable, Started,
-    propose_options, unix_nanos,
+    ArchiveHandle, DiskSpace, Isolated, Metrics, Recoverable, Recovery, ReplicaOptions, Restorable,
+    Started, propose_options, unix_nanos, until_isolated,
 };
 use axum::http::StatusCode;
 use littleraft::Replica;
@@ -250,6 +250,17 @@ impl Service {
         Ok(proposed.await?.response)
     }
 
+    /// Runs `work`, unless the replica loses contact with its cluster first.
+    ///
+    /// # Errors
+    /// Returns an error if the replica is isolated, so that the client can try another one.
+    pub async fn unless_isolated<T>(&self, work: impl Future<Output = T>) -> Result<T, Isolated> {
+        tokio::select! {
+            output = work => Ok(output),
+            isolated = until_isolated(&self.replica) => Err(isolated),
+        }
+    }
+
     /// Returns this replica's lines, which may be stale.
     ///
     /// # Errors
@@ -277,10 +288,11 @@ impl Service {
         tenants: Tenants,
         inspect: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
-        let turn = self.readers.acquire(&tenants).await;
+        let turn = self.unless_isolated(self.readers.acquire(&tenants)).await?;
         // Clone the state only after acquiring the permit, so that queued queries do not keep old
         // files and memory in use.
-        let logs = self.logs().await.map_err(HttpError::unavailable)?;
+        let logs = self.unless_isolated(self.logs()).await?;
+        let logs = logs.map_err(HttpError::unavailable)?;
         let logs = logs.unexpired(self.time());
         let read = on_thread(turn, move |is_canceled| {
             inspect(

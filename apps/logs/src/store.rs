@@ -32,7 +32,8 @@ pub async fn store(
     let (command, rejection) = prepared.await?;
     if let Some(command) = command {
         permit.grow(command.len()).map_err(HttpError::unavailable)?;
-        let pushed = service.push(command).await.map_err(|error| match error {
+        let pushed = service.unless_isolated(service.push(command)).await?;
+        let pushed = pushed.map_err(|error| match error {
             // A 503 response would make the client retry forever.
             ProposeError::TooLarge { .. } => HttpError::too_large(error),
             _ => HttpError::unavailable(error),

@@ -79,9 +79,10 @@ pub async fn tail(
             new_lines,
             seen,
         };
-        let result = tail.run(lines, memory).await;
-        if let Err(Stop::Failed(error)) = result {
-            tail.close(&error.to_string()).await;
+        match service.unless_isolated(tail.run(lines, memory)).await {
+            Err(isolated) => tail.close(&isolated.to_string()).await,
+            Ok(Err(Stop::Failed(error))) => tail.close(&error.to_string()).await,
+            Ok(_) => {}
         }
     }))
 }
