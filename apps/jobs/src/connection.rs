@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apps_common::{Io, LogThrottle, shutdown};
+use apps_common::{Io, LogThrottle, shutdown, until_isolated};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -36,7 +36,11 @@ struct Connection {
     service: Arc<Service>,
     client: Client,
     input: BufReader<ReadHalf<Box<dyn Io>>>,
+    /// Whether a reservation may have been proposed for this client.
     has_reserved: bool,
+    /// Whether a request failed because of the replica. The connection is then closed, so that the
+    /// client fails over, and a reservation with an unknown outcome is released.
+    has_failed: bool,
 }
 
 /// Serves a client until it disconnects, then releases its reserved jobs.
@@ -50,19 +54,29 @@ pub async fn serve(service: Arc<Service>, accepted: apps_common::Connection) {
         client,
         input: BufReader::with_capacity(BUFFER_BYTES, input),
         has_reserved: false,
+        has_failed: false,
     };
     // A broken client connection is not a server error.
     let _ = connection
         .answer_all(BufWriter::with_capacity(BUFFER_BYTES, output))
         .await;
-    connection.service.clients.all().remove(&client);
-    if connection.has_reserved {
-        // If this proposal fails, the jobs are released when their time to run (TTR) expires.
-        let _ = connection.service.propose(Command::Leave { client }).await;
-    }
+    connection.close().await;
 }
 
 impl Connection {
+    /// Closes the connection and releases the client's jobs.
+    async fn close(self) {
+        // The proposal may take long, and must not hold a file descriptor.
+        drop(self.input);
+        let (service, client) = (self.service, self.client);
+        service.clients.all().remove(&client);
+        let leave = Command::Leave { client };
+        // A shutdown waits for the first attempt, but not for the retries.
+        if self.has_reserved && service.propose(leave.clone()).await.is_err() {
+            tokio::spawn(service.propose_until_applied(leave));
+        }
+    }
+
     async fn answer_all(&mut self, mut output: impl AsyncWriteExt + Unpin) -> io::Result<()> {
         while let Some(request) = self.next_request().await? {
             let is_reserve = matches!(request, Ok(Request::Reserve(_)));
@@ -85,6 +99,9 @@ impl Connection {
                 break;
             }
             output.write_all(&answer).await?;
+            if self.has_failed {
+                break;
+            }
             // Batch the responses to pipelined requests.
             if self.input.buffer().is_empty() {
                 output.flush().await?;
@@ -113,6 +130,7 @@ impl Connection {
         answer.unwrap_or_else(|failure| {
             FAILED.emit(format_args!("request failed: {failure}"));
             metrics.count_error(name, failure.answer());
+            self.has_failed = !failure.is_backpressure();
             line(failure.answer())
         })
     }
@@ -265,7 +283,6 @@ impl Connection {
     /// Waits for a job from the watched tubes, with an optional timeout in seconds.
     async fn reserve(&mut self, seconds: Option<u32>) -> Result<EncodedResponse, Failure> {
         let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
-        self.has_reserved = true;
         let tubes: Arc<[String]> = self.change(|tubes| {
             tubes.is_worker = true;
             tubes.watched.clone().into()
@@ -303,6 +320,7 @@ impl Connection {
             )
         };
         let (has_job, earliest_deadline) = service.read(inspect).await?;
+        self.has_reserved = true;
         if has_job {
             let reserve = Command::Reserve {
                 client,
@@ -331,13 +349,14 @@ impl Connection {
         let mut place = service.line.join(client, Arc::clone(tubes));
         let reason = tokio::select! {
             biased;
-            id = place.job() => return Ok(Ok(id)),
+            id = place.job() => return Ok(Ok(id?)),
+            isolated = until_isolated(&service.replica) => return Err(isolated.into()),
             () = soon => "DEADLINE_SOON",
             () = ends => "TIMED_OUT",
             // The connection is closing, so the response is irrelevant.
             _ = shutdown::unless_draining(disconnected(&mut self.input)) => "TIMED_OUT",
         };
-        Ok(place.give_up().await.ok_or(reason))
+        Ok(place.give_up().await?.ok_or(reason))
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use apps_common::{
-    ArchiveHandle, DiskFull, DiskSpace, Metrics, ReplicaOptions, Restorable, propose_options,
-    unix_nanos,
+    ArchiveHandle, DiskFull, DiskSpace, Isolated, Metrics, ReplicaOptions, Restorable,
+    propose_options, unix_nanos,
 };
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError, Unavailable};
@@ -20,6 +20,9 @@ use crate::jobs::Jobs;
 use crate::machine::{Availability, Command, LocalState, Machine};
 use crate::wait_queue::WaitQueue;
 use crate::{abandoned, disk};
+
+/// The delay before a command that releases jobs is proposed again.
+const BACKOFF: Duration = Duration::from_millis(500);
 
 /// The state that all connections share.
 pub struct Service {
@@ -57,6 +60,9 @@ pub enum Failure {
     /// A read failed.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// The replica lost its cluster while the client was waiting for a job.
+    #[error(transparent)]
+    Isolated(#[from] Isolated),
 }
 
 impl Failure {
@@ -68,6 +74,18 @@ impl Failure {
             }
             _ => "INTERNAL_ERROR",
         }
+    }
+
+    /// Returns whether the request was rejected because of overload or a full disk. It then had no
+    /// effect, and the client has no reason to fail over.
+    pub fn is_backpressure(&self) -> bool {
+        use Unavailable::{Busy, DiskFull};
+        matches!(
+            self,
+            Self::DiskFull(_)
+                | Self::Change(ProposeError::Unavailable(Busy | DiskFull))
+                | Self::Read(ReadError::Unavailable(Busy))
+        )
     }
 }
 
@@ -109,12 +127,7 @@ impl Service {
         tokio::spawn(WaitQueue::serve(Arc::clone(&service)));
         tokio::spawn(disk::reclaim_space(Arc::clone(&service), local.peak_bytes));
         tokio::spawn(abandoned::release(service.replica.clone()));
-        let started = Arc::clone(&service);
-        tokio::spawn(async move {
-            while started.propose(Command::Start { first }).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        });
+        tokio::spawn(Arc::clone(&service).propose_until_applied(Command::Start { first }));
         Ok(service)
     }
 
@@ -129,6 +142,13 @@ impl Service {
     /// Returns an error if the proposal fails or its outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Option<u64>, Failure> {
         Ok(apps_common::propose(&self.replica, command, propose_options()).await?)
+    }
+
+    /// Proposes an idempotent command until it is applied.
+    pub async fn propose_until_applied(self: Arc<Self>, command: Command) {
+        while self.propose(command.clone()).await.is_err() {
+            tokio::time::sleep(BACKOFF).await;
+        }
     }
 
     /// Performs a linearizable read of the jobs.

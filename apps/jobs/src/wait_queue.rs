@@ -8,7 +8,10 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::job::Client;
 use crate::machine::Command;
-use crate::service::Service;
+use crate::service::{Failure, Service};
+
+/// The result of a reservation attempt, with the job's ID if one was reserved.
+type Attempt = Result<Option<u64>, Failure>;
 
 /// A queue of waiting clients.
 #[derive(Debug, Default)]
@@ -22,18 +25,18 @@ pub struct WaitQueue {
 struct Waiter {
     client: Client,
     tubes: Arc<[String]>,
-    answer: oneshot::Sender<Option<u64>>,
+    answer: oneshot::Sender<Attempt>,
     /// Whether a reservation for this client is in flight.
     is_served: bool,
     has_given_up: bool,
 }
 
-/// A client's position in the queue.
+/// A client's position in the queue. Dropping it removes the client from the queue.
 #[derive(Debug)]
 pub struct Ticket<'a> {
     line: &'a WaitQueue,
     number: u64,
-    answer: oneshot::Receiver<Option<u64>>,
+    answer: oneshot::Receiver<Attempt>,
 }
 
 impl WaitQueue {
@@ -78,9 +81,11 @@ impl WaitQueue {
                 tokio::spawn(async move {
                     let tubes = tubes.to_vec();
                     let reserved = service.propose(Command::Reserve { client, tubes }).await;
-                    // If the outcome is unknown and a job was in fact reserved, the job is released
-                    // when its time to run (TTR) expires.
-                    service.line.end(number, reserved.ok().flatten());
+                    let attempt = match reserved {
+                        Err(failure) if failure.is_backpressure() => Ok(None),
+                        attempt => attempt,
+                    };
+                    service.line.end(number, attempt);
                 });
             }
             tokio::select! {
@@ -122,18 +127,18 @@ impl WaitQueue {
         served.collect()
     }
 
-    /// Completes a reservation attempt. If it yielded no job, the client keeps waiting.
-    fn end(&self, number: u64, job: Option<u64>) {
+    /// Completes a reservation attempt. If it found no job, the client keeps waiting.
+    fn end(&self, number: u64, attempt: Attempt) {
         let mut waiters = self.waiters();
         let Some(waiter) = waiters.get_mut(&number) else {
             return;
         };
         waiter.is_served = false;
-        if job.is_some() || waiter.has_given_up {
+        if !matches!(attempt, Ok(None)) || waiter.has_given_up {
             let waiter = waiters.remove(&number).expect("waiter should exist");
             // The connection task waits for this result, and releases the job if the client no
             // longer needs it.
-            let _ = waiter.answer.send(job);
+            let _ = waiter.answer.send(attempt);
         } else {
             self.changed.notify_one();
         }
@@ -142,16 +147,23 @@ impl WaitQueue {
 
 impl Ticket<'_> {
     /// Waits for a job.
-    pub async fn job(&mut self) -> u64 {
+    ///
+    /// # Errors
+    /// Returns an error if a reservation fails or its outcome is unknown.
+    pub async fn job(&mut self) -> Result<u64, Failure> {
         match (&mut self.answer).await {
-            Ok(Some(job)) => job,
+            Ok(Ok(Some(job))) => Ok(job),
+            Ok(Err(failure)) => Err(failure),
             // `None` is sent only to a waiter that has canceled its wait.
             _ => std::future::pending().await,
         }
     }
 
     /// Leaves the queue. Returns a job if one was reserved in the meantime.
-    pub async fn give_up(self) -> Option<u64> {
+    ///
+    /// # Errors
+    /// Returns an error if a reservation that was in flight fails or its outcome is unknown.
+    pub async fn give_up(mut self) -> Attempt {
         {
             let mut waiters = self.line.waiters();
             match waiters.get_mut(&self.number) {
@@ -159,6 +171,12 @@ impl Ticket<'_> {
                 _ => drop(waiters.remove(&self.number)),
             }
         }
-        self.answer.await.ok().flatten()
+        (&mut self.answer).await.unwrap_or(Ok(None))
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.line.waiters().remove(&self.number);
     }
 }

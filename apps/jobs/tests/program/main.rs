@@ -4,5 +4,6 @@
 mod common;
 
 mod archive;
+mod failover;
 mod full_disk;
 mod operations;

@@ -1,0 +1,98 @@
+//! Tests what a worker observes when its replica fails or loses its cluster.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use crate::common::archived::{Archived, eventually};
+use crate::common::program::Program;
+
+const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
+const PUT: &str = "put 0 0 86400 1\r\nx";
+
+/// A connection that stays open between requests.
+struct Worker(BufReader<TcpStream>);
+
+impl Worker {
+    /// Puts job 1 and reserves it.
+    fn with_job(replica: &Program) -> Self {
+        await_response(replica, "stats", "OK");
+        await_response(replica, PUT, "INSERTED 1");
+        let stream = TcpStream::connect(replica.address).unwrap();
+        let timeout = Some(Duration::from_secs(60));
+        stream.set_read_timeout(timeout).unwrap();
+        let mut worker = Self(BufReader::new(stream));
+        worker.send("reserve");
+        assert_eq!(worker.line() + &worker.line(), "RESERVED 1 1\r\nx\r\n");
+        worker
+    }
+
+    /// Reserves job 1, and then waits for another job.
+    fn waiting(replica: &Program) -> Self {
+        let mut worker = Self::with_job(replica);
+        worker.send("reserve");
+        await_response(replica, "stats", "current-waiting: 1");
+        worker
+    }
+
+    fn send(&mut self, request: &str) {
+        let request = format!("{request}\r\n");
+        self.0.get_mut().write_all(request.as_bytes()).unwrap();
+    }
+
+    /// Returns the next line, which is empty if the replica has closed the connection.
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).unwrap();
+        line
+    }
+}
+
+fn await_response(replica: &Program, request: &str, expected: &str) -> String {
+    eventually(|| {
+        let response = replica.exchange(&format!("{request}\r\nquit\r\n"));
+        if response.contains(expected) {
+            Ok(response)
+        } else {
+            Err(response)
+        }
+    })
+}
+
+/// Waits until job 1 is released, and returns the number of its reservations.
+fn reserves_after_release(replica: &Program) -> u32 {
+    let stats = await_response(replica, "stats-job 1", "state: ready");
+    let count = stats
+        .lines()
+        .find_map(|line| line.strip_prefix("reserves: "));
+    count.unwrap().parse().unwrap()
+}
+
+#[test]
+fn only_an_isolated_replica_disconnects_waiting_workers() {
+    let healthy = Program::start(JOBS, &[]);
+    let mut unaffected = Worker::waiting(&healthy);
+    let cluster = Archived::new(JOBS, 2);
+    let mut replicas = cluster.serve(&[]);
+    let mut worker = Worker::waiting(&replicas[0]);
+
+    replicas.pop();
+    assert_eq!(worker.line(), "INTERNAL_ERROR\r\n");
+    assert_eq!(worker.line(), "");
+
+    let restarted = cluster.serve_one(2, &[]);
+    reserves_after_release(&restarted);
+    await_response(&healthy, PUT, "INSERTED 2");
+    assert_eq!(unaffected.line(), "RESERVED 2 1\r\n");
+}
+
+#[test]
+fn failed_request_closes_the_connection() {
+    let cluster = Archived::new(JOBS, 2);
+    let mut replicas = cluster.serve(&[]);
+    let mut worker = Worker::with_job(&replicas[0]);
+    replicas.pop();
+    worker.send("peek 1");
+    assert_eq!(worker.line(), "INTERNAL_ERROR\r\n");
+    assert_eq!(worker.line(), "");
+}
