@@ -70,7 +70,10 @@ impl Connection {
         drop(self.input);
         let (service, client) = (self.service, self.client);
         service.clients.all().remove(&client);
-        let leave = Command::Leave { client };
+        let leave = Command::Leave {
+            client,
+            is_replica_failure: self.has_failed || shutdown::is_draining(),
+        };
         // A shutdown waits for the first attempt, but not for the retries.
         if self.has_reserved && service.propose(leave.clone()).await.is_err() {
             tokio::spawn(service.propose_until_applied(leave));

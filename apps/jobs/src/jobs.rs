@@ -2,6 +2,7 @@
 //! a clock.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -216,12 +217,23 @@ impl Jobs {
     }
 
     /// Releases all jobs that are reserved by a range of disconnected clients.
-    pub fn leave(&mut self, clients: impl std::ops::RangeBounds<(Client, u64)>) {
+    pub fn leave(&mut self, clients: impl RangeBounds<(Client, u64)>) {
         let ids: Vec<u64> = self.reserved.range(clients).map(|(_, id)| *id).collect();
         for id in ids {
             let job = self.take(id).expect("reserved job should exist");
             self.insert(id, job, JobState::Ready);
         }
+    }
+
+    /// Like [`leave`](Self::leave), for clients whose replica has failed. The reservations are not
+    /// counted, because they may not have been delivered, and frameworks such as Laravel give up on
+    /// a job after a number of reservations.
+    pub fn revoke(&mut self, clients: impl RangeBounds<(Client, u64)> + Clone) {
+        for (_, id) in self.reserved.range(clients.clone()) {
+            let reserves = &mut self.jobs[id].history.reserves;
+            *reserves = reserves.saturating_sub(1);
+        }
+        self.leave(clients);
     }
 
     fn take_reserved(&mut self, client: Client, id: u64) -> Option<Job> {

@@ -1,7 +1,6 @@
 //! The state machine, which applies commands to the jobs and wakes waiting clients.
 
 use std::io;
-use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +53,12 @@ pub enum Command {
     /// Pauses reservations from a tube.
     Pause { tube: String, seconds: u32 },
     /// Releases the jobs of a client that has disconnected.
-    Leave { client: Client },
+    Leave {
+        client: Client,
+        /// Whether the replica closed the connection, because of an error or a shutdown.
+        #[serde(default)]
+        is_replica_failure: bool,
+    },
     /// Releases the jobs of all clients that were connected to a replica before it restarted.
     /// `first` is the ID of that replica's first client after the restart, or the highest ID if the
     /// replica is gone.
@@ -203,8 +207,16 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
             jobs.pause(now, tube, seconds);
             None
         }
-        Command::Leave { client } => {
-            jobs.leave((client, 0)..=(client, u64::MAX));
+        Command::Leave {
+            client,
+            is_replica_failure,
+        } => {
+            let clients = (client, 0)..=(client, u64::MAX);
+            if is_replica_failure {
+                jobs.revoke(clients);
+            } else {
+                jobs.leave(clients);
+            }
             None
         }
         Command::Start { first } => {
@@ -212,7 +224,7 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
                 connection: 0,
                 ..first
             };
-            jobs.leave((Bound::Included((begin, 0)), Bound::Excluded((first, 0))));
+            jobs.revoke((begin, 0)..(first, 0));
             None
         }
         Command::Nothing => None,

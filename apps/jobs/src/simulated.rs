@@ -46,7 +46,10 @@ fn command(chance: &mut Chance<'_>) -> Command {
             tube,
             seconds: delay,
         },
-        _ => Command::Leave { client },
+        _ => Command::Leave {
+            client,
+            is_replica_failure: chance.below(2) == 0,
+        },
     }
 }
 

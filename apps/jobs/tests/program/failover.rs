@@ -81,7 +81,7 @@ fn only_an_isolated_replica_disconnects_waiting_workers() {
     assert_eq!(worker.line(), "");
 
     let restarted = cluster.serve_one(2, &[]);
-    reserves_after_release(&restarted);
+    assert_eq!(reserves_after_release(&restarted), 0);
     await_response(&healthy, PUT, "INSERTED 2");
     assert_eq!(unaffected.line(), "RESERVED 2 1\r\n");
 }
@@ -95,4 +95,35 @@ fn failed_request_closes_the_connection() {
     worker.send("peek 1");
     assert_eq!(worker.line(), "INTERNAL_ERROR\r\n");
     assert_eq!(worker.line(), "");
+}
+
+#[test]
+fn job_of_a_crashed_replica_is_released_without_counting_a_try() {
+    let cluster = Archived::new(JOBS, 3);
+    let mut replicas = cluster.serve(&[]);
+    let _worker = Worker::with_job(&replicas[2]);
+    replicas.pop();
+    // The other replicas cannot distinguish a crash from a short partition.
+    await_response(&replicas[0], "delete 1", "NOT_FOUND");
+
+    let _restarted = cluster.serve_one(3, &[]);
+    assert_eq!(reserves_after_release(&replicas[0]), 0);
+    await_response(&replicas[0], "delete 1", "DELETED");
+}
+
+#[test]
+fn shutdown_does_not_count_a_try() {
+    let cluster = Archived::new(JOBS, 1);
+    let mut replica = cluster.serve_one(1, &[]);
+    let _worker = Worker::with_job(&replica);
+    replica.terminate();
+    assert_eq!(reserves_after_release(&cluster.serve_one(1, &[])), 0);
+}
+
+/// Otherwise, a job that crashes its workers would be retried forever.
+#[test]
+fn worker_failure_counts_a_try() {
+    let replica = Program::start(JOBS, &[]);
+    drop(Worker::with_job(&replica));
+    assert_eq!(reserves_after_release(&replica), 1);
 }
