@@ -1,0 +1,130 @@
+"""Runs the README's recipe for collecting results through HAProxy. The collector is killed after
+its first request, in the next computation after its second, and so on. Finally, its replica is
+killed. Each time, the next collector must return the correct total.
+"""
+
+import contextlib
+import itertools
+import multiprocessing
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import time
+
+import greenstalk
+
+sys.path.append("compat")
+from three import Three
+
+PORT = 11470
+PROXY = ("127.0.0.1", PORT + 3)
+NUMBERS = [3, 5, 7]
+TOTAL = 83
+
+readme = pathlib.Path("jobs/README.md").read_text()
+recipe = {}
+exec(next(block for block in readme.split("```") if "def collect" in block).removeprefix("python"), recipe)
+
+
+class Mortal:
+    """A client that kills its process after a number of requests."""
+
+    def __init__(self, requests):
+        self.client, self.requests = greenstalk.Client(PROXY), requests
+
+    def __getattr__(self, name):
+        def request(*arguments, **options):
+            if self.requests == 0:
+                os.kill(os.getpid(), signal.SIGKILL)
+            self.requests -= 1
+            return getattr(self.client, name)(*arguments, **options)
+
+        return request
+
+
+def retry(function, *arguments):
+    """Calls `function` with a new connection until it succeeds."""
+    while True:
+        with contextlib.suppress(OSError, greenstalk.Error), greenstalk.Client(PROXY) as client:
+            return function(client, *arguments)
+        time.sleep(0.1)
+
+
+def await_stats(**expected):
+    while True:
+        stats = retry(greenstalk.Client.stats)
+        if all(stats[f"current-jobs-{state}"] == count for state, count in expected.items()):
+            return
+        time.sleep(0.02)
+
+
+def await_results(count):
+    while retry(greenstalk.Client.stats_tube, "results")["current-jobs-ready"] < count:
+        time.sleep(0.02)
+
+
+def start(function):
+    process = multiprocessing.get_context("fork").Process(target=function, daemon=True)
+    process.start()
+    return process
+
+
+def delete_total(client):
+    client.use("total")
+    client.delete(client.peek_ready())
+
+
+def kill_collector(requests):
+    """Runs one computation, and returns whether its first collector was killed before the end."""
+    # The repeated tasks produce duplicate results, before and after the last required one.
+    for numbers in [NUMBERS[:1], NUMBERS, NUMBERS[:1]]:
+        retry(recipe["submit"], numbers)
+    await_results(len(NUMBERS) + 2)
+    collector = start(lambda: recipe["collect"](Mortal(requests), len(NUMBERS)))
+    collector.join()
+    assert collector.exitcode in (0, -signal.SIGKILL)
+    await_stats(reserved=0)
+    assert retry(recipe["collect"], len(NUMBERS)) == TOTAL
+    retry(delete_total)
+    await_stats(ready=0, reserved=0)
+    return collector.exitcode != 0
+
+
+def kill_replica(three):
+    """Kills the collector's replica while the collector waits for the last result."""
+
+    def collect():
+        assert retry(recipe["collect"], len(NUMBERS)) == TOTAL
+
+    def has_collector(port):
+        with greenstalk.Client(("127.0.0.1", port)) as client:
+            return client.stats_tube("results")["current-waiting"] > 0
+
+    retry(recipe["submit"], NUMBERS[:-1])
+    await_results(len(NUMBERS) - 1)
+    collector = start(collect)
+    await_stats(ready=0, reserved=len(NUMBERS) - 1)
+    replicas = itertools.cycle(enumerate(three.ports(), 1))
+    three.kill(next(replica for replica, port in replicas if has_collector(port)))
+    retry(recipe["submit"], NUMBERS)
+    collector.join()
+    assert collector.exitcode == 0
+
+
+def main():
+    # A lost result makes the collector wait forever. Stop the proxy when the test is terminated.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    ports = {"ONE": PORT, "TWO": PORT + 1, "THREE": PORT + 2, "LISTEN": PROXY[1]}
+    environment = os.environ | {name: f"127.0.0.1:{port}" for name, port in ports.items()}
+    with Three("jobs", PORT) as three, contextlib.ExitStack() as cleanup:
+        proxy = subprocess.Popen(["haproxy", "-q", "-f", "jobs/compat/haproxy.cfg"], env=environment)
+        cleanup.callback(proxy.kill)
+        cleanup.callback(start(lambda: retry(recipe["work"])).kill)
+        kills = next(requests for requests in itertools.count(1) if not kill_collector(requests)) - 1
+        kill_replica(three)
+        print(f"killed {kills} collectors and one replica; all totals are correct")
+
+
+main()
