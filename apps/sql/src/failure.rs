@@ -129,6 +129,11 @@ impl From<rusqlite::Error> for Failure {
                  new stream";
             return Self::new("STREAM_EXPIRED", text);
         }
+        if error.sqlite_error_code() == Some(ErrorCode::OutOfMemory) {
+            let text = "the statement is nested too deeply, or it and its transaction need more \
+                 memory than --max-statement-memory allows";
+            return Self::new("SQLITE_NOMEM", text);
+        }
         // A type mismatch in a strict table has a constraint code, but no conflict clause applies.
         let is_constraint = error.sqlite_error().is_some_and(|error| {
             error.code == ErrorCode::ConstraintViolation
@@ -181,7 +186,6 @@ fn name(code: ErrorCode) -> &'static str {
         ErrorCode::OperationAborted => "SQLITE_ABORT",
         ErrorCode::DatabaseBusy => "SQLITE_BUSY",
         ErrorCode::DatabaseLocked => "SQLITE_LOCKED",
-        ErrorCode::OutOfMemory => "SQLITE_NOMEM",
         ErrorCode::ReadOnly => "SQLITE_READONLY",
         ErrorCode::OperationInterrupted => "SQLITE_INTERRUPT",
         ErrorCode::SystemIoFailure => "SQLITE_IOERR",

@@ -22,6 +22,7 @@ use apps_common::{
     ReplicaOptions, RestoreOptions, WebOptions, bind, read_tokens,
 };
 use axum::Router;
+use bytesize::ByteSize;
 use clap::Parser;
 use tokio::runtime;
 
@@ -29,6 +30,7 @@ use crate::http::{Api, ApiOptions, connections, policy};
 use crate::point_in_time::export::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
+use crate::statements::memory;
 use crate::statements::streams::WRITE_IDLE_TIMEOUT;
 
 /// musl's allocator has a global lock, which would serialize concurrent statements.
@@ -41,9 +43,6 @@ const PORT: u16 = 8080;
 /// The size of the blocking thread pool. Each request that is waiting for a write permit occupies a
 /// thread.
 const THREADS: usize = 4_096;
-/// The stack size per thread, which is large enough for SQLite's combined nesting limits for
-/// expressions, views and triggers. Only the used part of the stack consumes memory.
-const STACK_BYTES: usize = 8 << 20;
 
 /// Replicated SQLite for libSQL clients.
 #[derive(Parser)]
@@ -84,6 +83,10 @@ struct ServeOptions {
     #[arg(long, value_name = "DURATION", help_heading = "Client API")]
     #[arg(default_value_t = WRITE_IDLE_TIMEOUT.into())]
     write_idle_timeout: humantime::Duration,
+    /// Fail a statement that needs more memory than this, including the changes of its transaction
+    #[arg(long, value_name = "SIZE", help_heading = "Client API")]
+    #[arg(default_value = "512MiB")]
+    max_statement_memory: ByteSize,
 }
 
 fn main() -> ExitCode {
@@ -98,8 +101,9 @@ fn main() -> ExitCode {
 }
 
 fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
+    memory::install(options.max_statement_memory.as_u64());
     let mut runtime = runtime::Builder::new_multi_thread();
-    runtime.thread_stack_size(STACK_BYTES);
+    runtime.thread_stack_size(memory::THREAD_STACK_BYTES);
     let runtime = runtime.max_blocking_threads(THREADS).enable_all().build()?;
     let result = runtime.block_on(listen(options));
     // Do not wait for running statements.

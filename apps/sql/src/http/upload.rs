@@ -15,7 +15,7 @@ use crate::files::pages::{PAGE_BYTES, count};
 use crate::service::Service;
 use crate::statements::client::Caller;
 use crate::statements::replacement::{Base, Replacement};
-use crate::statements::sandbox;
+use crate::statements::{memory, sandbox};
 
 /// Replaces a database with `file` on all replicas. Validation stops if the caller disconnects.
 ///
@@ -30,7 +30,7 @@ pub fn replace(
     service.disk.admit()?;
     let state = service.state();
     let directory = state.databases.directory();
-    let replacement = normalize_page_size(file, directory, caller.clone())?;
+    let replacement = memory::limited(|| normalize_page_size(file, directory, caller.clone()))?;
     if replacement.count > service.record(database)?.settings.max_count() {
         let text = "file exceeds this database's size limit";
         return Err(Failure::new("SQLITE_FULL", text));

@@ -15,7 +15,9 @@ use crate::failure::Failure;
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
 use crate::statements::counters::Counters;
+use crate::statements::ffi::cache_bytes;
 use crate::statements::keywords::{Verb, is_read_only_begin};
+use crate::statements::memory;
 use crate::statements::sandbox::{self, STEPS, is_rejected_call, rejection};
 use crate::statements::script::{Parsed, Script};
 use crate::statements::temp_files::TempBudget;
@@ -305,15 +307,25 @@ impl HookState {
         connection.execute_batch("PRAGMA writable_schema = RESET")
     }
 
-    /// Runs `work` with the authorizer, the timeout and the disk budget for client statements enabled.
+    /// Runs `work` with the authorizer, the timeout, and the memory and disk limits for client
+    /// statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut watch = lock(&self.0);
         (watch.until, watch.is_client) = (Instant::now() + watch.statement_max, true);
         let temp = watch.temp.clone();
         drop(watch);
-        let result = temp.charge(work);
+        let result = temp.charge(|| memory::limited(work));
         lock(&self.0).is_client = false;
         result
+    }
+
+    /// Like [`for_client`](Self::for_client), but the earlier changes of the transaction count
+    /// toward the memory limit.
+    pub fn in_transaction<T>(&self, connection: &Connection, work: impl FnOnce() -> T) -> T {
+        self.for_client(|| {
+            memory::charge(cache_bytes(connection));
+            work()
+        })
     }
 
     /// Replaces an interrupt error with a more specific error. If the statement did not time out

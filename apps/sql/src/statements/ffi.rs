@@ -18,6 +18,18 @@ pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
     code != ffi::SQLITE_OK || broken != 0
 }
 
+/// Returns the size of the page cache, which includes the changes of the open transaction.
+pub fn cache_bytes(connection: &Connection) -> i32 {
+    let (mut bytes, mut highest) = (0, 0);
+    // SAFETY: as in `has_broken_foreign_keys`.
+    unsafe {
+        let what = ffi::SQLITE_DBSTATUS_CACHE_USED;
+        ffi::sqlite3_db_status(connection.handle(), what, &mut bytes, &mut highest, 0);
+    }
+    // The count wraps at 2 GiB.
+    bytes.max(0)
+}
+
 /// Sets the value of `last_insert_rowid()`.
 pub fn set_last_insert_rowid(connection: &Connection, rowid: i64) {
     // SAFETY: the handle is open while the connection is borrowed, and no other thread uses it.

@@ -16,7 +16,7 @@ use rusqlite::Statement;
 use crate::failure::Failure;
 use crate::statements::client::Prepared;
 use crate::statements::statistics::Statistics;
-use crate::statements::value;
+use crate::statements::{memory, value};
 
 /// The maximum size of the rows in one response, in bytes.
 const ANSWER_MAX: usize = 64 << 20;
@@ -222,7 +222,8 @@ fn run(
         }
         let mut values = Vec::new();
         for column in 0..row.as_ref().column_count() {
-            let value = value::from_sqlite(row.get_ref(column)?);
+            // `rusqlite` panics if SQLite cannot allocate the value. `ANSWER_MAX` applies instead.
+            let value = value::from_sqlite(memory::unlimited(|| row.get_ref(column))?);
             *bytes += value::bytes(&value);
             if *bytes > ANSWER_MAX {
                 let text = format!("response too large (limit: {ANSWER_MAX} bytes)");

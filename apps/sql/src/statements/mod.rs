@@ -17,6 +17,7 @@ mod ffi;
 mod functions_tests;
 pub mod hrana;
 mod keywords;
+pub mod memory;
 pub mod pool;
 pub mod queues;
 mod regexp;

@@ -237,7 +237,9 @@ impl Session {
                 };
                 return client.counters.preserve(connection, alter);
             }
-            let result = client.watched.for_client(|| run(&mut prepared));
+            let result = client
+                .watched
+                .in_transaction(connection, || run(&mut prepared));
             if prepared.seen.changes {
                 client.counters.reset();
             }

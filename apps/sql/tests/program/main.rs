@@ -6,5 +6,6 @@ mod common;
 mod archive;
 mod data_dir;
 mod full_disk;
+mod limits;
 mod operations;
 mod port;

@@ -16,8 +16,8 @@ use crate::failure::Failure;
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
 use crate::statements::client::HookState;
-use crate::statements::sandbox;
 use crate::statements::tokens::Tokens;
+use crate::statements::{memory, sandbox};
 
 /// Describes how the tables and indexes of a database are stored.
 const LAYOUT: &str = "SELECT json_group_array(json_array(
@@ -33,7 +33,7 @@ impl AlterColumn {
     /// Returns an error if the definition is invalid, changes the storage layout, or is violated by
     /// an existing row.
     pub fn run(&self, connection: &Connection, hooks: &HookState) -> Result<(), Failure> {
-        let schema = self.new_schema(connection)?;
+        let schema = memory::limited(|| self.new_schema(connection))?;
         connection.execute_batch("SAVEPOINT alter_column")?;
         let apply = || self.apply(connection, hooks, &schema);
         let result = without(connection, SQLITE_DBCONFIG_ENABLE_TRIGGER, apply);
@@ -90,7 +90,8 @@ impl AlterColumn {
     ) -> Result<(), Failure> {
         let [table, column] = [&self.table, &self.column].map(|name| escape_double_quote(name));
         let rewrite = format!(r#"UPDATE OR ABORT "{table}" SET "{column}" = "{column}""#);
-        let run_as_client = |sql: &str| hooks.for_client(|| connection.execute_batch(sql));
+        let run_as_client =
+            |sql: &str| hooks.in_transaction(connection, || connection.execute_batch(sql));
         // Rows that predate an `ADD COLUMN` store no value, so they would take on the new default.
         run_as_client(&rewrite)?;
         // Every conversion changes the type of a value.
