@@ -192,6 +192,7 @@ impl Client {
     /// Returns an error if a SQLite operation fails.
     pub fn open(path: &Path, schema_version: u64, temp: TempBudget) -> rusqlite::Result<Self> {
         let mut connection = sandbox::open(path)?;
+        sandbox::reject_double_quoted_strings(&connection)?;
         // `TRUSTED_SCHEMA` stays on, because views need it for full-text search. The authorizer
         // also checks views and triggers.
         connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0)?;

@@ -20,6 +20,8 @@ mod keywords;
 pub mod memory;
 pub mod pool;
 pub mod queues;
+#[cfg(test)]
+mod quotes_tests;
 mod regexp;
 pub mod replacement;
 pub mod sandbox;

@@ -114,6 +114,17 @@ pub fn open_internal(
     Ok(connection)
 }
 
+/// Makes an unknown column in double quotes an error. By default, SQLite reads it as a string. An
+/// existing schema with such strings still loads, but `VACUUM` needs the default to copy it.
+///
+/// # Errors
+/// Returns an error if a SQLite operation fails.
+pub fn reject_double_quoted_strings(connection: &Connection) -> rusqlite::Result<()> {
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DDL, false)?;
+    Ok(())
+}
+
 /// Returns whether the action calls a denied function. The replica's own statements can cause such
 /// a call through a trigger or a virtual table.
 pub fn is_rejected_call(context: &AuthContext<'_>) -> bool {

@@ -60,7 +60,10 @@ impl AlterColumn {
             .ok_or_else(|| error(format!("no such table: {table}")))?;
         let new = self.replace_definition(&old);
         let new = new.ok_or_else(|| error(format!("no such column: {column}")))?;
-        if layout(&old)? != layout(&new)? {
+        let scratch = || sandbox::open_internal(Path::new(":memory:"), || false);
+        let strict = scratch()?;
+        sandbox::reject_double_quoted_strings(&strict)?;
+        if layout(&scratch()?, &old)? != layout(&strict, &new)? {
             return Err(error(format!(
                 "cannot change the name, PRIMARY KEY, UNIQUE or GENERATED clause of column \
                  {column}; copy the rows to a new table instead"
@@ -146,10 +149,9 @@ fn error(message: String) -> Failure {
 }
 
 /// Creates a table in a scratch database, which validates the statement, and returns its layout.
-fn layout(schema: &str) -> rusqlite::Result<String> {
-    let scratch = sandbox::open_internal(Path::new(":memory:"), || false)?;
+fn layout(scratch: &Connection, schema: &str) -> rusqlite::Result<String> {
     // The schema of an uploaded file may contain further statements, which must not be prepared.
-    let create = Batch::new(&scratch, schema).next()?;
+    let create = Batch::new(scratch, schema).next()?;
     create.ok_or(rusqlite::Error::Empty)?.execute([])?;
     scratch.query_row(LAYOUT, [], |row| row.get(0))
 }
