@@ -162,6 +162,9 @@ fn stream_keeps_its_settings_between_requests() {
     let (database, streams) = (Database::new(), Streams::new(1));
     for (name, own, usual) in [
         ("foreign_keys", "OFF", "ON"),
+        ("analysis_limit", "100", "0"),
+        ("busy_timeout", "100", "5000"),
+        ("read_uncommitted", "ON", "OFF"),
         ("case_sensitive_like", "ON", "OFF"),
         ("defer_foreign_keys", "ON", "OFF"),
         ("ignore_check_constraints", "ON", "OFF"),

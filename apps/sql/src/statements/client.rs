@@ -30,16 +30,19 @@ const VALUE_BYTES_MAX: i32 = 64 << 20;
 /// The capacity of a connection's statement cache, and the maximum SQL length of a cached
 /// statement.
 const KEPT: (usize, usize) = (32, 4 << 10);
-/// The connection settings that affect later statements, with their default values.
-const SETTINGS: &[(&str, bool)] = &[
-    ("PRAGMA defer_foreign_keys", false),
-    ("PRAGMA foreign_keys", true),
-    ("PRAGMA ignore_check_constraints", false),
-    ("PRAGMA legacy_alter_table", false),
-    ("PRAGMA recursive_triggers", false),
-    ("PRAGMA reverse_unordered_selects", false),
+/// The connection settings that a client can change, with their default values.
+const SETTINGS: &[(&str, i64)] = &[
+    ("PRAGMA analysis_limit", 0),
+    ("PRAGMA busy_timeout", 5_000),
+    ("PRAGMA defer_foreign_keys", 0),
+    ("PRAGMA foreign_keys", 1),
+    ("PRAGMA ignore_check_constraints", 0),
+    ("PRAGMA legacy_alter_table", 0),
+    ("PRAGMA read_uncommitted", 0),
+    ("PRAGMA recursive_triggers", 0),
+    ("PRAGMA reverse_unordered_selects", 0),
     // `PRAGMA case_sensitive_like` cannot be read.
-    ("SELECT 'a' LIKE 'A'", true),
+    ("SELECT 'a' LIKE 'A'", 1),
 ];
 
 /// The effect of a statement on the transaction.
@@ -76,11 +79,15 @@ pub struct StatementInfo {
     /// Whether the statement changes a connection setting or reads the connection's change
     /// counters.
     pub needs_own_connection: bool,
+    /// Whether `changes()` refers to an earlier statement, rather than to a step of a trigger.
+    pub reads_earlier_changes: bool,
     /// The schema change to run instead of the statement, which is then only a placeholder.
     pub alter_column: Option<AlterColumn>,
     /// Whether the statement drops a table or view, which SQLite also reports as a deletion of
     /// rows.
     drops: bool,
+    /// Whether a trigger changes rows.
+    trigger_changes: bool,
     /// The reason why it is denied.
     rejection: Option<String>,
 }
@@ -422,6 +429,7 @@ impl HookState {
         let Some((statement, alter_column)) = statement? else {
             return Ok(None);
         };
+        sandbox::check_data_version(&statement)?;
         if statement.is_explain() != 0 {
             // For `EXPLAIN`, the authorizer reported the actions of the statement being explained,
             // which is not executed.
@@ -498,6 +506,11 @@ impl Watch {
             {
                 seen.changes = true;
             }
+            AuthAction::Insert { .. } | AuthAction::Update { .. } | AuthAction::Delete { .. }
+                if !is_direct =>
+            {
+                seen.trigger_changes = true;
+            }
             AuthAction::DropTable { .. }
             | AuthAction::DropView { .. }
             | AuthAction::DropVtable { .. } => seen.drops = true,
@@ -513,10 +526,13 @@ impl Watch {
             AuthAction::Pragma {
                 pragma_value: Some(_),
                 ..
-            }
-            | AuthAction::Function {
-                function_name: "changes" | "total_changes",
             } => seen.needs_own_connection = true,
+            AuthAction::Function {
+                function_name: "changes",
+            } => {
+                seen.needs_own_connection = true;
+                seen.reads_earlier_changes |= is_direct || !seen.trigger_changes;
+            }
             _ => {}
         }
         seen.rejection = seen.rejection.take().or_else(|| rejection(&context));

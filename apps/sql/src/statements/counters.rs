@@ -4,13 +4,25 @@
 //! When the replica collects the pages of a transaction, full-text tables flush their pending
 //! terms, and this flush overwrites both counters. SQLite has no API to restore the value of
 //! `changes()`, so this module replaces that SQL function.
+//!
+//! A stream has no connection of its own between transactions. Both functions therefore fail if the
+//! statement that they would describe may have run on another connection.
 
 use std::sync::{Arc, Mutex};
 
 use rusqlite::Connection;
 
-use crate::statements::ffi::{ChangeCounts, replace_changes_function, set_last_insert_rowid};
+use crate::statements::ffi::{
+    ChangeCounts, replace_changes_function, replace_last_insert_rowid_function,
+    set_last_insert_rowid,
+};
 use crate::sync::lock;
+
+/// The error for `changes()` on a connection that has not run a statement that changes rows.
+pub const NO_CHANGES: &str = "changes() requires an earlier INSERT, UPDATE or DELETE in the same \
+    request or transaction; use the row count in that statement's response";
+const NO_ROWID: &str = "last_insert_rowid() requires an earlier INSERT of a nonzero row ID in the \
+    same request or transaction; use RETURNING, or the row ID in that statement's response";
 
 /// The counters of one connection, as its client sees them.
 #[derive(Clone, Default)]
@@ -26,7 +38,7 @@ struct Saved {
 }
 
 impl Counters {
-    /// Replaces `changes()` on a connection.
+    /// Replaces both functions on a connection.
     ///
     /// # Errors
     /// Returns an error if SQLite cannot register the function.
@@ -34,6 +46,7 @@ impl Counters {
         let counters = Self::default();
         let shared = counters.clone();
         replace_changes_function(connection, move |counts| shared.changes(counts))?;
+        replace_last_insert_rowid_function(connection, NO_ROWID)?;
         Ok(counters)
     }
 

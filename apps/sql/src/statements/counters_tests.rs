@@ -8,12 +8,15 @@ use crate::statements::session_tests::{Database, send_request};
 fn counters_match_sqlite_after_full_text_writes() {
     let (database, oracle) = (Database::new(), Connection::open_in_memory().unwrap());
     let mut session = database.session();
+    let create = "CREATE TABLE notes (body)";
+    oracle.execute_batch(create).unwrap();
+    send_request(&mut session, create).unwrap();
     for sql in [
-        "CREATE TABLE notes (body)",
+        "INSERT INTO notes VALUES ('first')",
         "CREATE VIRTUAL TABLE five USING fts5(body)",
         "CREATE VIRTUAL TABLE four USING fts4(body)",
         "CREATE TRIGGER reindex AFTER UPDATE ON notes BEGIN INSERT INTO five VALUES (new.body); END",
-        "INSERT INTO notes VALUES ('a'), ('b'), ('c'), ('d')",
+        "INSERT INTO notes VALUES ('a'), ('b'), ('c')",
         "UPDATE notes SET body = body || 'x'",
         "INSERT INTO notes SELECT 'e' WHERE changes() = 4",
         "INSERT INTO four (docid, body) VALUES (40, 'one'), (41, 'two')",
@@ -29,7 +32,55 @@ fn counters_match_sqlite_after_full_text_writes() {
         for counter in ["SELECT changes()", "SELECT last_insert_rowid()"] {
             let expected = oracle.query_row(counter, [], |row| row.get(0)).unwrap();
             let actual = send_request(&mut session, counter);
-            assert_eq!(actual, Ok(vec![expected]), "{counter} after {sql}");
+            let is_error = counter.contains("rowid") && expected == 0;
+            let expected = (!is_error).then(|| vec![expected]);
+            assert_eq!(actual.ok(), expected, "{counter} after {sql}");
         }
     }
+}
+
+#[test]
+fn state_of_an_earlier_request_is_an_error() {
+    let database = Database::new();
+    database.call(&[
+        "CREATE VIEW v AS SELECT changes()",
+        "INSERT INTO t VALUES (1)",
+    ]);
+    for request in [
+        &["SELECT last_insert_rowid()"][..],
+        &["INSERT INTO t VALUES (last_insert_rowid())"],
+        &["UPDATE t SET x = 1", "SELECT last_insert_rowid()"],
+        &["SELECT changes()"],
+        &["SELECT * FROM v"],
+        &["INSERT INTO t VALUES (changes())"],
+        &["UPDATE t SET x = 1", "SELECT total_changes()"],
+        &["PRAGMA data_version"],
+        &["PRAGMA main.data_version"],
+        &["SELECT * FROM pragma_data_version"],
+    ] {
+        let result = database.call(request).pop().unwrap();
+        assert!(result["code"].is_string(), "{request:?}: {result}");
+    }
+    assert_eq!(database.rows(), [1]);
+}
+
+#[test]
+fn state_of_the_same_request_is_available() {
+    let database = Database::new();
+    database.call(&[
+        "CREATE TABLE source (x)",
+        "CREATE TRIGGER upsert AFTER INSERT ON source BEGIN
+            UPDATE t SET x = 0 WHERE x = new.x;
+            INSERT INTO t SELECT last_insert_rowid() WHERE changes() = 0;
+        END",
+    ]);
+    database.call(&["INSERT INTO source (rowid, x) VALUES (7, 7)"]);
+    database.call(&["DELETE FROM t WHERE 0", "INSERT INTO t VALUES (changes())"]);
+    database.call(&[
+        "BEGIN",
+        "INSERT INTO t (rowid, x) VALUES (42, 1)",
+        "INSERT INTO t VALUES (last_insert_rowid())",
+        "COMMIT",
+    ]);
+    assert_eq!(database.rows(), [0, 1, 7, 42]);
 }

@@ -54,6 +54,26 @@ impl ChangeCounts {
     }
 }
 
+/// Makes the SQL function `last_insert_rowid()` fail with `message` instead of returning 0.
+///
+/// # Errors
+/// Returns an error if SQLite cannot register the function.
+pub fn replace_last_insert_rowid_function(
+    connection: &Connection,
+    message: &'static str,
+) -> rusqlite::Result<()> {
+    // SAFETY: only the function below uses the handle.
+    let handle = AtomicPtr::new(unsafe { connection.handle() });
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
+    connection.create_scalar_function("last_insert_rowid", 0, flags, move |_| {
+        // SAFETY: as in `replace_changes_function`.
+        match unsafe { ffi::sqlite3_last_insert_rowid(handle.load(Ordering::Relaxed)) } {
+            0 => Err(rusqlite::Error::UserFunctionError(message.into())),
+            rowid => Ok(rowid),
+        }
+    })
+}
+
 /// Makes the SQL function `changes()` return the result of `changes`.
 ///
 /// # Errors

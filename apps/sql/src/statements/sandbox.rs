@@ -3,13 +3,15 @@
 
 use std::path::Path;
 
-use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
+use rusqlite::{Connection, Statement};
 
+use crate::failure::Failure;
 use crate::files::pages;
 use crate::statements::regexp::PATTERN_BYTES_MAX;
+use crate::statements::tokens::Tokens;
 use crate::statements::{regexp, series};
 
 /// The number of SQLite VM steps between interrupt checks. The number is low because a single step
@@ -142,6 +144,15 @@ pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
         AuthAction::Function { function_name } if is_rejected_call(context) => {
             format!("{function_name}()")
         }
+        // These values span the lifetime of a connection, which a stream does not keep.
+        AuthAction::Function {
+            function_name: "total_changes",
+        } => "total_changes()".to_owned(),
+        AuthAction::Read { table_name, .. }
+            if table_name.eq_ignore_ascii_case("pragma_data_version") =>
+        {
+            "PRAGMA data_version".to_owned()
+        }
         AuthAction::CreateVtable { module_name, .. } if !has(MODULES, module_name) => {
             format!("the module {module_name}")
         }
@@ -181,6 +192,22 @@ pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
         _ => "ATTACH and temporary objects".to_owned(),
     };
     Some(format!("{what} cannot be used on a replicated database"))
+}
+
+/// Rejects a client's `PRAGMA data_version`, whose values are comparable only on one connection.
+/// The authorizer must allow this pragma, because FTS5 uses it internally.
+///
+/// # Errors
+/// Returns an error if the statement is that pragma.
+pub fn check_data_version(statement: &Statement<'_>) -> Result<(), Failure> {
+    let sql = || statement.expanded_sql().unwrap_or_default();
+    if statement.column_name(0) == Ok("data_version")
+        && Tokens::of_statement(&sql()).accept("PRAGMA")
+    {
+        let text = "PRAGMA data_version cannot be used on a replicated database";
+        return Err(Failure::new("SQLITE_AUTH", text));
+    }
+    Ok(())
 }
 
 fn is_allowed_pragma(name: &str, value: Option<&str>) -> bool {

@@ -12,6 +12,7 @@ use crate::service::Service;
 use crate::statements::call::Origin;
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
+use crate::statements::counters::NO_CHANGES;
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
@@ -31,6 +32,8 @@ pub struct Session {
     transaction: Option<Transaction>,
     freshness: Freshness,
     has_written: bool,
+    /// Whether an `INSERT`, `UPDATE` or `DELETE` has set the value of `changes()`.
+    has_change_count: bool,
 }
 
 /// Whether a session needs a read barrier to see all changes that were committed before the current
@@ -83,6 +86,7 @@ impl Session {
             transaction: None,
             freshness,
             has_written: false,
+            has_change_count: false,
         })
     }
 
@@ -202,7 +206,16 @@ impl Session {
     /// Executes a statement, and replaces its error with a more specific error where possible.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
+        if prepared.seen.reads_earlier_changes && !self.has_change_count {
+            return Err(Failure::new("SQLITE_UNKNOWN", NO_CHANGES));
+        }
+        let changes = prepared.seen.changes;
         let result = self.dispatch(prepared, run);
+        self.has_change_count |= changes
+            && result
+                .as_ref()
+                .err()
+                .is_none_or(|failure| failure.is_constraint);
         let failure = |failure| self.client.watched.explain(failure).suspect(&self.file);
         result.map_err(failure)
     }

@@ -163,13 +163,14 @@ fn row_ids_and_change_counts_are_isolated() {
         &["INSERT INTO t VALUES (1), (2)"],
         &["INSERT OR IGNORE INTO t VALUES (1)"],
         &["INSERT INTO t VALUES (10 + last_insert_rowid())"],
-        &["INSERT INTO t VALUES (20 + CHANGES() + total_changes())"],
+        &["INSERT INTO t VALUES (20 + CHANGES())"],
     ]);
     assert_eq!(results[1][0]["last_insert_rowid"], "0");
     assert_eq!(results[1][0]["affected_row_count"], 0);
-    assert_eq!(database.rows(), [1, 2, 10, 20]);
-    let read = database.call(&["SELECT last_insert_rowid() + total_changes()"]);
-    assert_eq!(read[0]["rows"][0][0]["value"], "0");
+    assert_eq!(codes(&results[2..]), [Some("SQLITE_UNKNOWN"); 2]);
+    assert_eq!(database.rows(), [1, 2]);
+    let read = database.call(&["SELECT last_insert_rowid()"]);
+    assert_eq!(read[0]["code"], "SQLITE_UNKNOWN");
 }
 
 #[test]
@@ -224,9 +225,11 @@ fn statement_cache_is_invalidated_by_schema_changes() {
     ] {
         send_request(&mut other, sql).expect(sql);
     }
-    database.together(&[insert, insert]);
+    // A cached statement would run the trigger with the change count of another client.
+    let (results, _) = database.together(&[insert, insert]);
+    assert_eq!(codes(&results), [Some("SQLITE_UNKNOWN"); 2]);
     let results = database.call(&["SELECT * FROM t LIMIT 1"]);
-    assert_eq!(results[0]["rows"][0][1]["value"], "0", "{results:?}");
+    assert_eq!(results[0]["cols"][1]["name"], "y", "{results:?}");
 }
 
 #[test]
