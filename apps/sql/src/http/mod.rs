@@ -30,6 +30,9 @@ mod tests;
 mod upload;
 #[cfg(test)]
 mod upload_tests;
+mod v1;
+#[cfg(test)]
+mod v1_tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -39,7 +42,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::http::header::CONTENT_SECURITY_POLICY;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse};
 use axum::routing::{delete, get, post};
 use tokio::sync::Semaphore;
@@ -97,10 +100,17 @@ impl Api {
             .route("/v3/pipeline", post(calls::pipeline))
             .route("/v3/cursor", post(calls::cursor))
             .route_layer(for_database.clone());
+        let v1 = post(calls::pipeline)
+            .route_layer(for_database.clone())
+            .route_layer(from_fn_with_state(Arc::clone(&self), forward))
+            .route_layer(from_fn(v1::as_pipeline))
+            .route_layer(from_fn_with_state(budget.clone(), collect));
         let load = file::load.layer(from_fn_with_state(Arc::clone(&self), forward_upload));
         let files = get(file::save).put(load).route_layer(for_database.clone());
         let files = files.route_layer(from_fn_with_state(Arc::clone(&self), file::catch_up));
         let of_database = at_leader(calls)
+            .route("/v1/execute", v1.clone())
+            .route("/v1/batch", v1)
             .route_layer(for_database)
             .route("/file", files);
         // A restore request is never retried, because a retry could undo writes that clients made

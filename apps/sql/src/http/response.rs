@@ -16,20 +16,24 @@ pub fn reject(status: StatusCode, failure: Failure) -> Response {
     (status, Json(error(failure))).into_response()
 }
 
+/// Returns the HTTP status for an error code.
+pub fn status_of(code: &str) -> StatusCode {
+    match code {
+        "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
+        "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
+        "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
+        "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        _ => StatusCode::BAD_REQUEST,
+    }
+}
+
 /// Converts the failure of a whole request.
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let status = match self.code {
-            "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
-            "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
-            "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-            "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            _ => StatusCode::BAD_REQUEST,
-        };
         let is_leaderless = self.code == "NO_LEADER";
-        let mut response = reject(status, self);
+        let mut response = reject(status_of(self.code), self);
         if is_leaderless {
             response.extensions_mut().insert(NotExecuted);
         }
