@@ -1,5 +1,5 @@
-"""Writes to 100 databases and forks them while leaders are killed. No request may fail, and none
-is retried. Usage: forks.py [KILLS]
+"""Writes to 100 databases and forks them while leaders are killed. A write may fail only if it had no
+effect, and no other request may fail. Usage: forks.py [KILLS]
 
 Clients use only followers, because a request to a killed replica is lost with its connection.
 """
@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 
-from clients import Connection, Database, leader_among, until
+from clients import Connection, Database, Unavailable, leader_among, until
 
 KILLS = int(sys.argv[1]) if len(sys.argv) > 1 else 20
 NAMES = [f"customer-{number}" for number in range(100)]
@@ -57,7 +57,12 @@ class Clients:
         """
         numbers = [next(self.numbers) for _ in range(random.choice([1, 2]))]
         inserts = [f"INSERT INTO t VALUES (abs(random()), {number}) RETURNING id" for number in numbers]
-        answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
+        try:
+            answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
+        except Unavailable as error:
+            # `check` verifies that these rows do not exist.
+            assert "the leader failed" in str(error), error
+            return
         self.rows[name].update({str(number): rows[0][0] for number, rows in zip(numbers, answers)})
 
     def fork(self, connection, name):
@@ -118,7 +123,7 @@ def main():
             thread.join()
         check(three, clients)
         count = sum(map(len, clients.rows.values()))
-        print(f"{KILLS} leaders killed: {count} rows and {len(clients.forks)} forks are correct on all replicas, and no request failed")
+        print(f"{KILLS} leaders killed: {count} rows and {len(clients.forks)} forks are correct on all replicas, and no outcome was unknown")
         print(f"maximum latency: {clients.longest:.2f} s")
 
 

@@ -3,7 +3,9 @@
 //!
 //! If the leader fails, the forwarding replica determines the outcome of a request from the Raft
 //! log (see [`receipts`](crate::state::receipts)). If the request was committed, the replica takes
-//! the response from the log. Otherwise, it sends the request to the next leader.
+//! the response from the log. Otherwise, it sends the request to the next leader, unless the
+//! request contains SQL and its connection was closed. That SQL may have crashed the leader, and
+//! repeating it would then cost the quorum.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +15,7 @@ use apps_common::shutdown;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use littleraft::membership::ReplicaId;
@@ -48,9 +50,8 @@ struct Pending {
 /// Middleware that runs a request locally on the leader, and forwards it otherwise. It attaches the
 /// request's [`Origin`].
 pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let is_statement = !request.uri().path().starts_with("/v1/");
     match is_stale_read(request.headers()) {
-        Ok(true) if is_statement => return next.run(request).await,
+        Ok(true) if is_statement(request.uri()) => return next.run(request).await,
         Ok(_) => {}
         Err(failure) => return failure.into_response(),
     }
@@ -87,6 +88,11 @@ pub async fn step_down_on_slow_shutdown(api: Arc<Api>) {
         // This fails on a sole replica, which blocks no other replica.
         let _ = replica.transfer_leadership(None).await;
     }
+}
+
+/// Returns whether a request contains SQL, as opposed to a management request.
+fn is_statement(uri: &Uri) -> bool {
+    !uri.path().starts_with("/v1/")
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
@@ -193,20 +199,31 @@ impl Pending {
             .then_some(answer)
     }
 
-    /// Forwards the request to `leader`. Returns `None` if the request had no effect and can no
-    /// longer take effect.
+    /// Forwards the request to `leader`. Returns `None` if the request should be retried, which
+    /// requires that it had no effect and can no longer take effect.
     async fn forward_to(&self, leader: ReplicaId, term: u64) -> Option<Response> {
         let awaited = self.api.service.local.receipts.expect();
         let sent = tokio::select! {
             biased;
             sent = self.send(leader, term, awaited.call) => sent,
             // A frozen or partitioned leader does not close its connections.
-            () = self.wait_for_new_leader(term) => Err(PeerError::Lost("the leader has changed".to_owned())),
+            () = self.wait_for_new_leader(term) => {
+                return self.find_outcome(term, &awaited, "the leader has changed").await;
+            }
         };
         match sent {
+            Ok(answer) if answer.status() == StatusCode::BAD_GATEWAY => {
+                let reason = "the leader could not determine the outcome";
+                self.find_outcome(term, &awaited, reason).await
+            }
             Ok(answer) => Some(answer),
             Err(PeerError::Refused) => None,
-            Err(PeerError::Lost(reason)) => self.find_outcome(term, &awaited, &reason).await,
+            Err(PeerError::Lost(reason)) => {
+                let outcome = self.find_outcome(term, &awaited, &reason).await;
+                let text = "the leader failed, possibly because of this request";
+                let rejection = || Failure::no_leader(text).into_response();
+                outcome.or_else(|| is_statement(&self.parts.uri).then(rejection))
+            }
         }
     }
 
@@ -255,9 +272,6 @@ impl Pending {
         let body = body.map_err(|error| PeerError::Lost(error.to_string()))?;
         match parts.status {
             StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Refused),
-            StatusCode::BAD_GATEWAY => Err(PeerError::Lost(
-                "the leader could not determine the outcome".to_owned(),
-            )),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

@@ -14,6 +14,8 @@ mod health;
 #[cfg(test)]
 mod health_tests;
 mod leader;
+#[cfg(test)]
+mod leader_tests;
 mod metrics;
 mod names;
 mod namespaces;
