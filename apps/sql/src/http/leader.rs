@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use apps_common::shutdown;
+use apps_common::{shutdown, until_isolated};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -121,11 +121,11 @@ pub async fn forward_upload(
     let Some((term, leader)) = leadership.filter(|(_, id)| *id != api.id && !is_passed) else {
         return Ok(next.run(request).await);
     };
-    match api
-        .peers
-        .send(leader, prepare_forward(request, term, 0))
-        .await
-    {
+    let sent = tokio::select! {
+        sent = api.peers.send(leader, prepare_forward(request, term, 0)) => sent,
+        isolated = until_isolated(&api.service.replica) => return Err(Failure::unknown(isolated)),
+    };
+    match sent {
         Ok(answer) => Ok(answer.map(Body::new)),
         Err(PeerError::Refused) => Err(Failure::no_leader("the leader is unreachable")),
         Err(PeerError::Lost(reason)) => Err(Failure::unknown(reason)),
@@ -209,6 +209,9 @@ impl Pending {
             // A frozen or partitioned leader does not close its connections.
             () = self.wait_for_new_leader(term) => {
                 return self.find_outcome(term, &awaited, "the leader has changed").await;
+            }
+            isolated = until_isolated(&self.api.service.replica) => {
+                return Some(Failure::unknown(isolated).into_response());
             }
         };
         match sent {

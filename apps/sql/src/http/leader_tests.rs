@@ -1,6 +1,6 @@
 //! Tests of requests that get no response from the leader.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use tower::ServiceExt;
 use crate::address::free_address;
 use crate::http::api::{Api, ApiOptions};
 use crate::service::Service;
+use crate::state::catalog::DEFAULT;
+use crate::statements::replacement::was_applied;
 use crate::statements::session_tests::{parse, pipeline};
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -131,4 +133,31 @@ fn statement_is_repeated_after_a_leadership_transfer() {
         let response = pair.forward("POST", "/v2/pipeline").await.fail_over().await;
         assert!(response.contains(r#""type":"ok""#), "{response}");
     });
+}
+
+#[test]
+fn forwarded_requests_fail_on_a_partitioned_follower() {
+    let pair = Pair::new();
+    pair.run(async {
+        let statement = pair.forward("POST", "/v2/pipeline").await;
+        let upload = pair.forward("PUT", "/file").await;
+        // The connections stay open, as they do in a partition.
+        upload.leader.replica.stop().await.unwrap();
+        for response in [statement.response, upload.response] {
+            let response = response.await.unwrap();
+            assert!(response.contains("OUTCOME_UNKNOWN"), "{response}");
+        }
+    });
+}
+
+#[test]
+fn import_stops_waiting_for_its_outcome_without_a_quorum() {
+    let pair = Pair::new();
+    let [stopped, service] = [0, 1].map(|index| Arc::clone(&pair.replicas[index].0.service));
+    while service.catch_up().is_err() {}
+    let (database, _) = service.find(DEFAULT).unwrap();
+    stopped.replica.stop().wait().unwrap();
+    let (sender, result) = mpsc::channel();
+    thread::spawn(move || sender.send(was_applied(&service, &database, 0)));
+    assert_eq!(result.recv_timeout(DEADLINE), Ok(false));
 }

@@ -142,11 +142,14 @@ impl Replacement {
 }
 
 /// Waits for this replica to catch up, because it may still be writing the new database, and
-/// returns whether the database then has the given checksum.
-fn was_applied(service: &Service, database: &Database, checksum: u64) -> bool {
+/// returns whether the database then has the given checksum. The wait ends if the replica
+/// loses its leader.
+pub fn was_applied(service: &Service, database: &Database, checksum: u64) -> bool {
     let started_at = Instant::now();
     // A repair cannot reopen the state machine until the caller releases the database's file.
-    let may_wait = || database.check_current().is_ok() && started_at.elapsed() < TIMEOUT;
+    let is_current = || database.check_current().is_ok();
+    let has_leader = || service.leadership.borrow().is_some();
+    let may_wait = || is_current() && has_leader() && started_at.elapsed() < TIMEOUT;
     while service.catch_up().is_err() && may_wait() {}
     let record = service.record(database);
     record.is_ok_and(|current| current.stamp.checksum == checksum)
