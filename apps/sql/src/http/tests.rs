@@ -9,6 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::request::Builder;
 use futures_util::{StreamExt, stream};
+use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -17,6 +18,7 @@ use tower::ServiceExt;
 use crate::failure::Failure;
 use crate::http::api::ApiOptions;
 use crate::statements::client::Caller;
+use crate::statements::hrana;
 use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::{Streams, WRITE_IDLE_TIMEOUT};
 
@@ -120,6 +122,29 @@ fn response_size_limit_covers_the_whole_pipeline() {
     ]);
     let codes = Vec::from_iter(results.iter().map(|result| result["code"].as_str()));
     assert_eq!(codes, [None, Some("RESPONSE_TOO_LARGE"), None]);
+}
+
+#[test]
+fn column_names_and_errors_count_toward_the_response_limit() {
+    let (database, long) = (Database::new(), "x".repeat(1 << 20));
+    let store = |id, sql| json!({ "type": "store_sql", "sql_id": id, "sql": sql });
+    let texts = [format!("SELECT 1 AS {long}"), format!("SELECT {long}")];
+    for entry in [
+        json!({ "type": "execute", "stmt": { "sql_id": 0 } }),
+        json!({ "type": "describe", "sql_id": 0 }),
+        json!({ "type": "execute", "stmt": { "sql_id": 1 } }),
+    ] {
+        let mut requests = vec![store(0, &texts[0]), store(1, &texts[1])];
+        requests.resize(72, entry.clone());
+        let mut session = database.session();
+        let answer = |request| {
+            let request = serde_json::from_value(request).unwrap();
+            hrana::answer(&mut session, &request)
+        };
+        let results = Vec::from_iter(requests.into_iter().map(answer));
+        let last = serde_json::to_string(&results[71]).unwrap();
+        assert!(last.contains("response too large"), "{entry}");
+    }
 }
 
 #[test]

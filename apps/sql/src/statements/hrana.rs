@@ -11,14 +11,14 @@ use libsql_hrana::proto::{
     GetAutocommitStreamResp, Row, SequenceStreamResp, Stmt, StmtResult, StoreSqlStreamResp,
     StreamRequest, StreamResponse, StreamResult,
 };
-use rusqlite::Statement;
+use rusqlite::{Column, Statement};
 
 use crate::failure::Failure;
 use crate::statements::client::Prepared;
 use crate::statements::statistics::Statistics;
 use crate::statements::{memory, value};
 
-/// The maximum size of the rows in one response, in bytes.
+/// The maximum size of the rows, columns and errors in one response, in bytes.
 const ANSWER_MAX: usize = 64 << 20;
 /// The maximum number of SQL texts that a stream may store.
 const TEXTS_MAX: usize = 1_000;
@@ -59,7 +59,7 @@ pub trait Statements {
 pub struct Stream {
     /// The SQL texts that the client has stored, by ID.
     pub texts: HashMap<i32, String>,
-    /// The size of all rows in the current response.
+    /// The size of the current response.
     pub answer_bytes: usize,
     /// Whether the client has closed the stream.
     pub is_closed: bool,
@@ -97,7 +97,7 @@ pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamR
     match respond(session, request) {
         Ok(response) => StreamResult::Ok { response },
         Err(failure) => StreamResult::Error {
-            error: error(failure),
+            error: counted_error(session.stream(), failure),
         },
     }
 }
@@ -108,6 +108,32 @@ pub fn error(failure: Failure) -> Error {
         message: failure.message,
         code: failure.code.to_owned(),
     }
+}
+
+/// Like [`error`], but omits the message if the response has no room for it.
+fn counted_error(stream: &mut Stream, mut failure: Failure) -> Error {
+    if let Err(full) = count(&mut stream.answer_bytes, failure.message.len()) {
+        failure.message = full.message;
+    }
+    error(failure)
+}
+
+/// Adds to the size of a response, unless that would exceed the limit.
+fn count(total: &mut usize, bytes: usize) -> Result<(), Failure> {
+    if *total + bytes > ANSWER_MAX {
+        let text = format!("response too large (limit: {ANSWER_MAX} bytes)");
+        return Err(Failure::new("RESPONSE_TOO_LARGE", text));
+    }
+    *total += bytes;
+    Ok(())
+}
+
+/// Returns the size of a statement's result columns.
+fn column_bytes(statement: &Statement<'_>) -> usize {
+    let bytes = |column: Column<'_>| {
+        size_of::<Col>() + column.name().len() + column.decl_type().map_or(0, str::len)
+    };
+    statement.columns().map(bytes).sum()
 }
 
 fn respond(
@@ -131,7 +157,8 @@ fn respond(
         }
         StreamRequest::Describe(request) => {
             let sql = text(session.stream(), &request.sql, request.sql_id)?;
-            let result = session.describe(&sql, describe)?;
+            let (result, bytes) = session.describe(&sql, describe)?;
+            count(&mut session.stream().answer_bytes, bytes)?;
             StreamResponse::Describe(DescribeStreamResp { result })
         }
         StreamRequest::StoreSql(request) => {
@@ -203,7 +230,7 @@ fn nothing() -> StmtResult {
     }
 }
 
-/// Runs a statement and adds the size of its rows to `bytes`.
+/// Runs a statement and adds the size of its result to `bytes`.
 fn run(
     prepared: &mut Prepared<'_>,
     wants_rows: bool,
@@ -214,6 +241,7 @@ fn run(
         statement,
         seen,
     } = prepared;
+    count(bytes, column_bytes(statement))?;
     let mut rows = Vec::new();
     let mut found = statement.raw_query();
     while let Some(row) = found.next()? {
@@ -224,11 +252,7 @@ fn run(
         for column in 0..row.as_ref().column_count() {
             // `rusqlite` panics if SQLite cannot allocate the value. `ANSWER_MAX` applies instead.
             let value = value::from_sqlite(memory::unlimited(|| row.get_ref(column))?);
-            *bytes += value::bytes(&value);
-            if *bytes > ANSWER_MAX {
-                let text = format!("response too large (limit: {ANSWER_MAX} bytes)");
-                return Err(Failure::new("RESPONSE_TOO_LARGE", text));
-            }
+            count(bytes, value::bytes(&value))?;
             values.push(value);
         }
         rows.push(Row { values });
@@ -253,12 +277,15 @@ fn run(
     })
 }
 
-fn describe(statement: &Statement<'_>) -> DescribeResult {
-    let parameters = 1..=statement.parameter_count();
-    DescribeResult {
-        params: parameters
-            .map(|index| DescribeParam {
-                name: statement.parameter_name(index).map(str::to_owned),
+/// Returns the description of a statement, and its size.
+fn describe(statement: &Statement<'_>) -> (DescribeResult, usize) {
+    let names = (1..=statement.parameter_count()).map(|index| statement.parameter_name(index));
+    let bytes = |name: Option<&str>| size_of::<DescribeParam>() + name.map_or(0, str::len);
+    let bytes = column_bytes(statement) + names.clone().map(bytes).sum::<usize>();
+    let result = DescribeResult {
+        params: names
+            .map(|name| DescribeParam {
+                name: name.map(str::to_owned),
             })
             .collect(),
         cols: statement
@@ -270,7 +297,8 @@ fn describe(statement: &Statement<'_>) -> DescribeResult {
             .collect(),
         is_explain: statement.is_explain() != 0,
         is_readonly: statement.readonly(),
-    }
+    };
+    (result, bytes)
 }
 
 /// Executes a batch, in which each step can depend on the results of earlier ones.
@@ -283,7 +311,7 @@ pub fn batch(session: &mut impl Statements, batch: &Batch) -> BatchResult {
             .then(|| execute(session, &step.stmt));
         let (done, failed) = match outcome {
             Some(Ok(done)) => (Some(done), None),
-            Some(Err(failure)) => (None, Some(error(failure))),
+            Some(Err(failure)) => (None, Some(counted_error(session.stream(), failure))),
             None => (None, None),
         };
         result.step_results.push(done);

@@ -1,9 +1,11 @@
 //! The `REGEXP` operator, which SQLite parses but does not implement.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use regex_lite::{Regex, RegexBuilder};
 use rusqlite::Connection;
+use rusqlite::Error::UserFunctionError;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::ValueRef;
 use thiserror::Error;
@@ -16,6 +18,9 @@ const COMPILED_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of capture groups. A search allocates memory for each combination of a group
 /// and a state of the compiled pattern.
 const GROUPS_MAX: usize = 100;
+/// The maximum number of compiled patterns per connection. The memory limit of a statement does not
+/// cover them, because SQLite does not allocate them.
+const CACHED_MAX: usize = 8;
 
 #[derive(Debug, Error)]
 enum PatternError {
@@ -32,19 +37,33 @@ enum PatternError {
 /// # Errors
 /// Returns an error if SQLite cannot register the function.
 pub fn register(connection: &Connection) -> rusqlite::Result<()> {
+    register_with(connection, Arc::default())
+}
+
+/// Each cached pattern holds a reference to `cached`, which therefore counts them.
+fn register_with(connection: &Connection, cached: Arc<()>) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8
         | FunctionFlags::SQLITE_DETERMINISTIC
         | FunctionFlags::SQLITE_INNOCUOUS;
-    connection.create_scalar_function("regexp", 2, flags, is_match)
+    connection.create_scalar_function("regexp", 2, flags, move |context| {
+        is_match(context, &cached)
+    })
 }
 
-fn is_match(context: &mut Context<'_>) -> rusqlite::Result<Option<bool>> {
+fn is_match(context: &mut Context<'_>, cached: &Arc<()>) -> rusqlite::Result<Option<bool>> {
     let [Some(pattern), Some(text)] = [0, 1].map(|at| to_text(context.get_raw(at))) else {
         return Ok(None);
     };
-    // SQLite caches a constant pattern until the statement ends.
-    let regex = context.get_or_create_aux(0, |_| compile(&pattern))?;
-    Ok(Some(regex.is_match(&text)))
+    if let Some(entry) = context.get_aux::<(Regex, Arc<()>)>(0)? {
+        return Ok(Some(entry.0.is_match(&text)));
+    }
+    let regex = compile(&pattern).map_err(|error| UserFunctionError(error.into()))?;
+    let is_match = regex.is_match(&text);
+    if Arc::strong_count(cached) <= CACHED_MAX {
+        // SQLite caches a constant pattern until the statement ends.
+        context.set_aux(0, (regex, Arc::clone(cached)))?;
+    }
+    Ok(Some(is_match))
 }
 
 fn compile(pattern: &str) -> Result<Regex, PatternError> {
@@ -69,5 +88,24 @@ fn to_text(value: ValueRef<'_>) -> Option<Cow<'_, str>> {
         // Like SQLite, `Debug` keeps the fraction of 1.0.
         ValueRef::Real(number) => Some(format!("{number:?}").into()),
         ValueRef::Text(bytes) | ValueRef::Blob(bytes) => Some(String::from_utf8_lossy(bytes)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_patterns_are_limited() {
+        let (connection, cached) = (Connection::open_in_memory().unwrap(), Arc::new(()));
+        let counter = Arc::downgrade(&cached);
+        register_with(&connection, cached).unwrap();
+        let sql = format!("SELECT 0{}", " + ('a' REGEXP 'a')".repeat(50));
+        let inspect = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, counter.strong_count() - 1));
+        assert_eq!(
+            connection.query_row(&sql, [], inspect),
+            Ok((50, CACHED_MAX))
+        );
+        assert_eq!(counter.strong_count(), 1);
     }
 }
