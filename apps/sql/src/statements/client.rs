@@ -86,10 +86,23 @@ pub struct StatementInfo {
     /// Whether the statement drops a table or view, which SQLite also reports as a deletion of
     /// rows.
     drops: bool,
-    /// Whether a trigger changes rows.
-    trigger_changes: bool,
+    /// The latest step of a trigger that changes rows: the trigger, whether the step inserts, and
+    /// the table.
+    trigger_step: Option<(String, bool, String)>,
+    /// Whether that trigger has an earlier step, whose row count `changes()` then returns.
+    has_earlier_step: bool,
     /// The reason why it is denied.
     rejection: Option<String>,
+}
+
+impl StatementInfo {
+    /// The authorizer reports an `UPDATE` once per column, so equal steps count as one.
+    fn add_trigger_step(&mut self, step: (String, bool, String)) {
+        if let Some(last) = self.trigger_step.as_ref().filter(|last| **last != step) {
+            self.has_earlier_step = last.0 == step.0;
+        }
+        self.trigger_step = Some(step);
+    }
 }
 
 /// A client's statement.
@@ -506,10 +519,13 @@ impl Watch {
             {
                 seen.changes = true;
             }
-            AuthAction::Insert { .. } | AuthAction::Update { .. } | AuthAction::Delete { .. }
-                if !is_direct =>
-            {
-                seen.trigger_changes = true;
+            AuthAction::Insert { table_name }
+            | AuthAction::Update { table_name, .. }
+            | AuthAction::Delete { table_name } => {
+                if let Some(trigger) = context.accessor {
+                    let inserts = matches!(context.action, AuthAction::Insert { .. });
+                    seen.add_trigger_step((trigger.to_owned(), inserts, table_name.to_owned()));
+                }
             }
             AuthAction::DropTable { .. }
             | AuthAction::DropView { .. }
@@ -531,7 +547,8 @@ impl Watch {
                 function_name: "changes",
             } => {
                 seen.needs_own_connection = true;
-                seen.reads_earlier_changes |= is_direct || !seen.trigger_changes;
+                let trigger = seen.trigger_step.as_ref().map(|step| step.0.as_str());
+                seen.reads_earlier_changes |= !seen.has_earlier_step || trigger != context.accessor;
             }
             _ => {}
         }

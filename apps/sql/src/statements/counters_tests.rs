@@ -44,6 +44,8 @@ fn state_of_an_earlier_request_is_an_error() {
     let database = Database::new();
     database.call(&[
         "CREATE VIEW v AS SELECT changes()",
+        "CREATE TABLE u (x)",
+        "CREATE TRIGGER first AFTER INSERT ON u BEGIN INSERT INTO t VALUES (changes()); END",
         "INSERT INTO t VALUES (1)",
     ]);
     for request in [
@@ -52,6 +54,7 @@ fn state_of_an_earlier_request_is_an_error() {
         &["UPDATE t SET x = 1", "SELECT last_insert_rowid()"],
         &["SELECT changes()"],
         &["SELECT * FROM v"],
+        &["INSERT INTO u VALUES (1)"],
         &["INSERT INTO t VALUES (changes())"],
         &["UPDATE t SET x = 1", "SELECT total_changes()"],
         &["PRAGMA data_version"],
