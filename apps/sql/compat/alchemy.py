@@ -10,7 +10,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, rela
 
 # The errors that a request may return while replicas are being killed. The last two entries are the
 # client's messages for a lost connection and for a proxy error.
-DOCUMENTED = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "OUTCOME_UNKNOWN", "http error", "status="]
+DOCUMENTED = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "LEADER_FAILED", "OUTCOME_UNKNOWN", "http error", "status="]
 
 
 class Base(DeclarativeBase):

@@ -2,7 +2,7 @@
 
 // Nothing was committed. The client raises TRANSACTION_CLOSED for a transaction that has already
 // failed.
-exports.NOTHING_DONE = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "TRANSACTION_CLOSED"];
+exports.NOTHING_DONE = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "LEADER_FAILED", "TRANSACTION_CLOSED"];
 
 // The outcome is unknown. `fetch` throws a TypeError for a lost connection, and proxy errors appear
 // as SERVER_ERROR.

@@ -61,7 +61,7 @@ class Clients:
             answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
         except Unavailable as error:
             # `check` verifies that these rows do not exist.
-            assert "the leader failed" in str(error), error
+            assert "LEADER_FAILED" in str(error), error
             return
         self.rows[name].update({str(number): rows[0][0] for number, rows in zip(numbers, answers)})
 

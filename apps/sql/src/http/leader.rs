@@ -4,9 +4,10 @@
 //! If the leader fails, the forwarding replica determines the outcome of a request from the Raft
 //! log (see [`receipts`](crate::state::receipts)). If the request was committed, the replica takes
 //! the response from the log. Otherwise, it sends the request to the next leader, unless the
-//! request contains SQL and its connection was closed. That SQL may have crashed the leader, and
-//! repeating it would then cost the quorum.
+//! request contains SQL and the former leader does not respond. That SQL may have crashed or
+//! stalled the leader, and repeating it would then cost the quorum.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -36,6 +37,8 @@ const FORWARDED: HeaderName = HeaderName::from_static("x-little-raft-passed");
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff between attempts.
 const BACKOFF: Duration = Duration::from_millis(20);
+/// The time in which a former leader must respond for its statements to be repeated.
+const SURVIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a leader that is shutting down keeps its role for the sake of running requests.
 const STEP_DOWN_DELAY: Duration = Duration::from_secs(1);
 
@@ -93,6 +96,11 @@ pub async fn step_down_on_slow_shutdown(api: Arc<Api>) {
 /// Returns whether a request contains SQL, as opposed to a management request.
 fn is_statement(uri: &Uri) -> bool {
     !uri.path().starts_with("/v1/")
+}
+
+fn leader_failed() -> Response {
+    let text = "nothing was committed: the leader failed, possibly because of this request";
+    Failure::new("LEADER_FAILED", text).into_response()
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
@@ -203,12 +211,19 @@ impl Pending {
     /// requires that it had no effect and can no longer take effect.
     async fn forward_to(&self, leader: ReplicaId, term: u64) -> Option<Response> {
         let awaited = self.api.service.local.receipts.expect();
+        let mut sending = pin!(self.send(leader, term, awaited.call));
         let sent = tokio::select! {
             biased;
-            sent = self.send(leader, term, awaited.call) => sent,
+            sent = &mut sending => sent,
             // A frozen or partitioned leader does not close its connections.
             () = self.wait_for_new_leader(term) => {
-                return self.find_outcome(term, &awaited, "the leader has changed").await;
+                let outcome = self.find_outcome(term, &awaited, "the leader has changed").await;
+                if outcome.is_some() || !is_statement(&self.parts.uri) {
+                    return outcome;
+                }
+                let sent = timeout(SURVIVAL_TIMEOUT, sending).await;
+                let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Refused)));
+                return (!has_survived).then(leader_failed);
             }
             isolated = until_isolated(&self.api.service.replica) => {
                 return Some(Failure::unknown(isolated).into_response());
@@ -223,9 +238,7 @@ impl Pending {
             Err(PeerError::Refused) => None,
             Err(PeerError::Lost(reason)) => {
                 let outcome = self.find_outcome(term, &awaited, &reason).await;
-                let text = "the leader failed, possibly because of this request";
-                let rejection = || Failure::no_leader(text).into_response();
-                outcome.or_else(|| is_statement(&self.parts.uri).then(rejection))
+                outcome.or_else(|| is_statement(&self.parts.uri).then(leader_failed))
             }
         }
     }

@@ -104,12 +104,16 @@ impl Pair {
 impl Forwarded {
     /// Transfers leadership to the follower, and returns its response.
     async fn fail_over(self) -> String {
+        self.transfer_leadership().await;
+        self.response.await.unwrap()
+    }
+
+    async fn transfer_leadership(&self) {
         while !self.response.is_finished() {
             if self.leader.replica.transfer_leadership(None).await.is_ok() {
                 break;
             }
         }
-        self.response.await.unwrap()
     }
 }
 
@@ -122,7 +126,17 @@ fn statement_is_not_repeated_after_a_crash() {
         // The follower closes its end once it has detected the failure.
         drop(request.connection.read_to_end(&mut Vec::new()).await);
         let response = request.fail_over().await;
-        assert!(response.contains("NO_LEADER"), "{response}");
+        assert!(response.contains("LEADER_FAILED"), "{response}");
+    });
+}
+
+/// A process that exhausts its memory stalls before it is killed.
+#[test]
+fn statement_is_not_repeated_after_a_stall() {
+    let pair = Pair::new();
+    pair.run(async {
+        let response = pair.forward("POST", "/v2/pipeline").await.fail_over().await;
+        assert!(response.contains("LEADER_FAILED"), "{response}");
     });
 }
 
@@ -130,7 +144,11 @@ fn statement_is_not_repeated_after_a_crash() {
 fn statement_is_repeated_after_a_leadership_transfer() {
     let pair = Pair::new();
     pair.run(async {
-        let response = pair.forward("POST", "/v2/pipeline").await.fail_over().await;
+        let mut request = pair.forward("POST", "/v2/pipeline").await;
+        request.transfer_leadership().await;
+        let unknown = b"HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n";
+        request.connection.write_all(unknown).await.unwrap();
+        let response = request.response.await.unwrap();
         assert!(response.contains(r#""type":"ok""#), "{response}");
     });
 }

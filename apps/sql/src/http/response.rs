@@ -22,7 +22,7 @@ pub fn status_of(code: &str) -> StatusCode {
         "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
         "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
         "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-        "NO_LEADER" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
+        "NO_LEADER" | "LEADER_FAILED" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
             StatusCode::SERVICE_UNAVAILABLE
         }
         _ => StatusCode::BAD_REQUEST,
