@@ -12,7 +12,7 @@ use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
 const TASKS: u64 = 100;
-const NUMBERS_PER_TASK: u64 = 20_000;
+const NUMBERS_PER_TASK: u64 = 10_000;
 /// The time after which an unfinished task is given to another worker.
 const LEASE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
