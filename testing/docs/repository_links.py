@@ -2,6 +2,8 @@
 
 Such links work when browsing the repository, but their targets are not part of the book. They are
 redirected to `git-repository-url` from `book.toml`, or shown as a path if that is not set.
+
+Links to a local playground are redirected to the copy that is published with the book.
 """
 
 import json
@@ -10,6 +12,7 @@ import re
 import sys
 
 RELATIVE_LINK = re.compile(r"\[([^\[\]]*)\]\((\.\./[^)#]*)(#[^)]*)?\)")
+LOCAL_PLAYGROUND = "http://localhost:8740/"
 
 
 def rewrite(chapter, repository):
@@ -23,7 +26,9 @@ def rewrite(chapter, repository):
             return f"[{text}]({repository}/blob/HEAD/{path}{anchor})"
         return f"`{path}`" if text.strip("`") == path else f"{text} (`{path}`)"
 
-    chapter["content"] = RELATIVE_LINK.sub(replace, chapter["content"])
+    content = RELATIVE_LINK.sub(replace, chapter["content"])
+    playground = "../" * chapter["path"].count("/") + "playground/index.html"
+    chapter["content"] = content.replace(f"]({LOCAL_PLAYGROUND}", f"]({playground}")
 
 
 def chapters(items):

@@ -227,7 +227,6 @@ impl Log {
         }
     }
 
-    // ANCHOR: begin_after
     /// Moves the start of the log to the entry after the snapshot `base`. If the log contains the
     /// snapshot's last entry, the entries after that entry are retained. Otherwise, the entire log
     /// is discarded (Raft Figure 13, steps 6 and 7).
@@ -252,7 +251,6 @@ impl Log {
         // The snapshot is durable.
         self.durable = self.durable.max(index);
     }
-    // ANCHOR_END: begin_after
 
     pub(crate) fn has_unwritten(&self) -> bool {
         self.unwritten <= self.last

@@ -70,14 +70,12 @@ impl Raft {
         self.campaign_for_log(rejection); // Extension
     }
 
-    // ANCHOR: is_up_to_date
     /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
     /// (Raft §5.4.1). Positions are compared by term first, and then by index.
     pub(crate) fn is_up_to_date(&self, last: LogId) -> bool {
         // Extension: entries that this replica has acknowledged and then lost count too.
         last >= self.common.log.last() && last >= self.lost_data.lost_up_to()
     }
-    // ANCHOR_END: is_up_to_date
 
     /// Figure 2, Followers, rule 2, and Candidates, rule 4: starts a new election when the election
     /// timeout elapses. Once a quorum has granted the pre-vote, [`count_vote`](Self::count_vote)
@@ -90,7 +88,6 @@ impl Raft {
         }
     }
 
-    // ANCHOR: become_candidate
     /// Figure 2, Candidates, rule 1: increments the term, votes for itself, resets the election
     /// timer, and requests votes from all other voters.
     pub(crate) fn become_candidate(&mut self, kind: VoteKind) {
@@ -105,7 +102,6 @@ impl Raft {
             self.common.send_once_durable(voter, request);
         }
     }
-    // ANCHOR_END: become_candidate
 
     /// Enters the candidate state, and returns the request to send to the other voters.
     pub(crate) fn start_campaign(&mut self, kind: VoteKind) -> RequestVote {

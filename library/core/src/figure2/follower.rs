@@ -151,7 +151,6 @@ impl Raft {
 }
 
 impl FollowerState {
-    // ANCHOR: merge
     /// Figure 2, AppendEntries RPC, steps 3 and 4: deletes the first conflicting entry and all
     /// later ones, and appends the entries that are not yet in the log.
     ///
@@ -181,7 +180,6 @@ impl FollowerState {
         });
         log.last().index
     }
-    // ANCHOR_END: merge
 
     /// Figure 2, AppendEntries RPC, step 5: advances the commit index to the leader's, but not past
     /// the last entry that is known to match the leader's log.

@@ -243,7 +243,6 @@ impl Leader {
         self.continue_promotions(common, previous + 1..=index); // Thesis §4.2.1
     }
 
-    // ANCHOR: commit
     /// Figure 2, Leaders, rule 4: advances the commit index to the highest index `n` that is
     /// durable on a majority, if that entry is from the current term (Raft §5.4.2 and Figure 8).
     pub(crate) fn commit(&mut self, common: &mut Common) {
@@ -257,7 +256,6 @@ impl Leader {
             self.continue_change(common); // Raft §6
         }
     }
-    // ANCHOR_END: commit
 }
 
 impl Progress {

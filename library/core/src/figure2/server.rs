@@ -257,7 +257,6 @@ impl Common {
         self.applying.retain(|&last| last > index);
     }
 
-    // ANCHOR: send_once_durable
     /// Figure 2, State: sends a message only once the current term and vote are durable.
     pub(crate) fn send_once_durable(&mut self, to: MemberId, body: Body) {
         let message = self.message(to, body);
@@ -266,7 +265,6 @@ impl Common {
             None => self.out.messages.push(message),
         }
     }
-    // ANCHOR_END: send_once_durable
 
     /// Sends a message that promises nothing about the disk.
     pub(crate) fn send(&mut self, to: MemberId, body: Body) {
@@ -291,13 +289,11 @@ impl Common {
         self.out.events.push(event);
     }
 
-    // ANCHOR: membership
     /// Returns the membership in effect, which is the latest one in the log, whether or not it is
     /// committed (Raft §6).
     pub(crate) fn membership(&self) -> &Membership {
         self.log.membership_at(u64::MAX)
     }
-    // ANCHOR_END: membership
 
     /// Returns the replica id of the leader, which events and users see.
     pub(crate) fn leader_id(&self) -> Option<ReplicaId> {

@@ -37,7 +37,6 @@ impl Raft {
         }
     }
 
-    // ANCHOR: handle_pre_vote
     /// Handles a pre-vote request. The request does not change this replica's state, unless the
     /// candidate's term is implausibly high.
     pub(crate) fn handle_pre_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
@@ -65,7 +64,6 @@ impl Raft {
         common.out.messages.push(reply);
         self.campaign_for_log(rejection);
     }
-    // ANCHOR_END: handle_pre_vote
 
     /// Returns whether an election may follow a successful pre-vote. A replica that has lost
     /// entries after acknowledging them rejects its own log, like that of any other candidate.

@@ -118,7 +118,6 @@ impl Reads {
 }
 
 impl Leader {
-    // ANCHOR: begin_read_round
     /// Starts the next round of read confirmation if it is due. While the leader holds a valid
     /// lease, it confirms reads without a round.
     pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
@@ -142,7 +141,6 @@ impl Leader {
             self.confirm_reads(common);
         }
     }
-    // ANCHOR_END: begin_read_round
 
     /// Completes the rounds that a quorum has acknowledged.
     pub(crate) fn confirm_reads(&mut self, common: &mut Common) {

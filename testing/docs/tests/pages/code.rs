@@ -47,7 +47,7 @@ fn doc_comments() -> String {
     visible.collect::<Vec<_>>().join("\n")
 }
 
-fn without_indentation(code: &str) -> String {
+pub fn without_indentation(code: &str) -> String {
     let lines: Vec<&str> = code.trim_end().lines().map(str::trim).collect();
     format!("\n{}\n", lines.join("\n"))
 }
@@ -67,10 +67,6 @@ fn code_samples_come_from_examples_or_doctests() {
         let examples = without_indentation(&examples);
         for path in pages() {
             for code in code_blocks(&read(&path), language) {
-                // `links.rs` checks the targets of `{{#include}}` directives.
-                if code.contains("{{#include ") {
-                    continue;
-                }
                 if !examples.contains(&without_indentation(code)) {
                     unmatched.push(format!("{path}:\n{code}"));
                 }

@@ -1,4 +1,4 @@
-//! Checks the table of contents, relative links and `{{#include}}` directives.
+//! Checks the table of contents and relative links.
 
 use std::path::{Path, PathBuf};
 
@@ -35,27 +35,6 @@ fn relative_links_resolve() {
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
 
-/// This test also checks anchors, because mdBook renders an empty block for a missing anchor
-/// instead of failing the build.
-#[test]
-fn included_files_and_anchors_exist() {
-    let mut broken = Vec::new();
-    for path in pages() {
-        let page = read(&path);
-        let includes = page.split("{{#include ").skip(1);
-        for include in includes.filter_map(|rest| rest.split("}}").next()) {
-            let include = include.trim();
-            let (file, anchor) = include.split_once(':').unwrap_or((include, ""));
-            let target = resolve(&path, file);
-            let is_named = anchor.starts_with(char::is_alphabetic);
-            if !target.is_file() || (is_named && !has_include_anchor(&target, anchor)) {
-                broken.push(format!("{path}: {include}"));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "broken includes: {broken:#?}");
-}
-
 /// Resolves `file` relative to the document `page`. An empty `file` refers to `page` itself.
 fn resolve(page: &str, file: &str) -> PathBuf {
     let page = root().join(page);
@@ -64,14 +43,6 @@ fn resolve(page: &str, file: &str) -> PathBuf {
     } else {
         page.with_file_name(file)
     }
-}
-
-fn has_include_anchor(file: &Path, anchor: &str) -> bool {
-    let text = read(file);
-    ["ANCHOR", "ANCHOR_END"].iter().all(|marker| {
-        let marker = format!("{marker}: {anchor}");
-        text.lines().any(|line| line.ends_with(&marker))
-    })
 }
 
 /// Returns whether a document has a heading with the given anchor. An anchor is the heading in

@@ -8,3 +8,4 @@ mod operations;
 mod paper;
 mod repository;
 mod size;
+mod tour;

@@ -33,7 +33,7 @@ fn has_field(code: &str, name: &str, field: &str) -> bool {
 
 #[test]
 fn figure_2_table_refers_to_existing_code() {
-    let page = read("docs/tutorials/tour/index.md");
+    let page = read("docs/tutorials/tour/figure-2.md");
     let all: Vec<&str> = references(&page).collect();
     assert!(all.len() > 30, "found only {} references", all.len());
     let missing: Vec<&str> = all.into_iter().filter(|item| !exists(item)).collect();

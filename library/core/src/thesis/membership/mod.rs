@@ -49,14 +49,12 @@ impl Raft {
 }
 
 impl Leader {
-    // ANCHOR: may_change_membership
     /// Returns whether the previous membership change and at least one entry from the leader's own
     /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
     /// single-server membership changes", raft-dev, 2015.
     fn may_change_membership(&self, common: &Common) -> bool {
         common.commit_index >= self.term_start.max(common.log.membership_index())
     }
-    // ANCHOR_END: may_change_membership
 
     /// Handles a proposal whose `payload` is a list of changes.
     pub(crate) fn propose_changes(
@@ -131,7 +129,6 @@ impl Leader {
         }
     }
 
-    // ANCHOR: continue_change
     /// Leaves the joint configuration once it is committed. This step is postponed during a
     /// leadership transfer, because the transfer target would lack the new membership entry, and
     /// replicas that have the entry would not vote for the target.
@@ -145,7 +142,6 @@ impl Leader {
             self.append_membership(common, 0, &next);
         }
     }
-    // ANCHOR_END: continue_change
 
     /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
     /// so a rejected change is retried at the next one. It must not block the other changes.
