@@ -12,7 +12,7 @@ before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
 for (const colorScheme of ['light', 'dark']) {
-  for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }, { showsRecording: true }]) {
+  for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }]) {
     test(`axe finds nothing serious: ${colorScheme}, ${JSON.stringify(server)}`, () => withPage(browser, server, { colorScheme }, async page => {
       if (server.mode === 'watch') await page.locator('.long button').nth(3).click();
       // The content security policy blocks external scripts, but it does not block scripts that the
@@ -60,46 +60,6 @@ test('events can be navigated with the arrow keys', () => withPage(browser, {}, 
   await page.getByText('Viewing history').waitFor();
 }));
 
-/** Waits until the recording shows frame `at`. */
-const moment = (page, at) => page.waitForFunction(value => document.querySelector('.playbar input')?.value === value, String(at));
-
-test('keyboard shortcuts work as soon as the controls appear', () => withPage(browser, { showsRecording: true }, {}, async page => {
-  await page.addInitScript(() => new MutationObserver((_, observer) => {
-    if (!document.querySelector('.playbar')) return;
-    observer.disconnect();
-    document.body.dispatchEvent(new KeyboardEvent('keydown', { key: 'ArrowRight', bubbles: true }));
-  }).observe(document, { childList: true, subtree: true }));
-  await page.reload();
-  await moment(page, 1);
-}));
-
-test('a recording plays with space, and steps with the arrows', () => withPage(browser, { showsRecording: true }, {}, async page => {
-  await page.keyboard.press('ArrowRight');
-  await page.keyboard.press('ArrowRight');
-  await moment(page, 2);
-  await page.keyboard.press('ArrowLeft');
-  await moment(page, 1);
-  await page.keyboard.press('Space');
-  await page.getByText(/Skipped 1 min of inactivity/).waitFor({ timeout: 20000 });
-  await moment(page, 7);
-}));
-
 test('timers are hidden with reduced motion', () => withPage(browser, {}, { reducedMotion: 'reduce' }, async page => {
   assert.equal(await page.locator('.timer').count(), 0);
-}));
-
-test('nothing moves with reduced motion', () => withPage(browser, { showsRecording: true }, { reducedMotion: 'reduce' }, async page => {
-  await page.keyboard.press('Space');
-  const places = await page.evaluate(async () => {
-    const seen = {};
-    const end = performance.now() + 20000;
-    while (document.querySelector('.playbar input').value < 5 && performance.now() < end) {
-      for (const dot of document.querySelectorAll('svg g.message')) (seen[dot.querySelector('title').textContent] ??= new Set()).add(dot.getAttribute('transform'));
-      await new Promise(requestAnimationFrame);
-    }
-    return Object.values(seen).map(({ size }) => size);
-  });
-  assert.ok(places.length > 3);
-  assert.ok(places.every(size => size === 1), `dots have been at ${places} places`);
-  assert.equal(await page.evaluate(() => document.getAnimations().length), 0);
 }));

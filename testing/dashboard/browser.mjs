@@ -12,18 +12,15 @@ export async function openBrowser() {
   return chromium.launch({ executablePath });
 }
 
-/**
- * Starts a server, opens its dashboard, and passes both to `use`. A page error fails the test. With
- * `showsRecording`, the dashboard opens the server's recording instead of its cluster.
- */
-export async function withPage(browser, { showsRecording, ...server }, view, use) {
+/** Starts a server, opens its dashboard, and passes both to `use`. A page error fails the test. */
+export async function withPage(browser, server, view, use) {
   const fake = await serve(server);
   const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US', ...view });
   const errors = [];
   page.on('pageerror', error => errors.push(error));
   try {
-    await page.goto(showsRecording ? `${fake.url}#election.json` : fake.url);
-    await page.locator(`.group${showsRecording ? '.recorded' : ''} svg[role="img"]`).waitFor();
+    await page.goto(fake.url);
+    await page.locator('.group svg[role="img"]').waitFor();
     await use(page, fake);
     if (errors.length) throw errors[0];
   } finally {

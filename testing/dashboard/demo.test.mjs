@@ -34,10 +34,3 @@ test('a key can be written, read and watched, and the commands are quoted', () =
   await answers.getByText('a key = new').waitFor();
   await page.getByRole('button', { name: 'Stop watching' }).click();
 }));
-
-test('the demo can switch to a recording and back', () => withPage(browser, { mode: 'demo' }, {}, async page => {
-  await page.getByRole('combobox', { name: 'Show' }).selectOption('An election, and a write');
-  await page.getByRole('button', { name: 'Play' }).waitFor();
-  await page.getByRole('combobox', { name: 'Show' }).selectOption('Live cluster');
-  await page.getByRole('button', { name: 'Kill ada' }).waitFor();
-}));

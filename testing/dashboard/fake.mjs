@@ -3,10 +3,10 @@
 import { createServer } from 'node:http';
 import { readFile } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import { frameAt, past, recording, story, termAfter } from './group.mjs';
+import { frameAt, past, story, termAfter } from './group.mjs';
 
 const web = new URL('../../library/dashboard/web/', import.meta.url);
-const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml', json: 'application/json' };
+const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml' };
 const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'";
 
 /** Starts a server. `options` configure the cluster, and `events` is the length of its history. */
@@ -44,8 +44,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     response.setHeader('Content-Security-Policy', policy);
     const path = new URL(request.url, 'http://host').pathname.slice(1);
     const json = value => response.setHeader('Content-Type', 'application/json').end(JSON.stringify(value));
-    if (path === 'about') return json({ mode, url: 'http://127.0.0.1:7300', max_replicas: 10, recordings: [{ file: 'election.json', title: recording().title }] });
-    if (path === 'recordings/election.json') return json(recording(options));
+    if (path === 'about') return json({ mode, url: 'http://127.0.0.1:7300', max_replicas: 10 });
     if (path === 'do') {
       let body = '';
       for await (const part of request) body += part;

@@ -1,4 +1,4 @@
-// Synthetic test data: frames of a live cluster, and a recording with messages.
+// Synthetic test data: frames of a live cluster.
 
 const names = ['ada', 'ben', 'cara', 'dan', 'eve', 'finn', 'gus'];
 const idOf = at => `a1b2c3d4e5f6000${at + 1}`;
@@ -54,33 +54,4 @@ export function past(count, end, options = {}) {
     const scene = { down: step > 0 && step < 6 ? [old] : [], leader: step === 0 ? old : step < 5 ? -1 : next, term: turn + (step < 3 ? 1 : 2) };
     return frameAt(time, { entries: 2000 + at, ...options, ...scene, events: [story(old, next, turn + 1)[step](time)] });
   });
-}
-
-/** A simulated run: an election, a lost message, a write and a long idle period. */
-export function recording({ size = 3, long = false } = {}) {
-  const frames = [];
-  const add = (time, leader, terms, messages, event) => {
-    const frame = frameAt(time, { size, long, leader, entries: terms.length });
-    frame.replicas.forEach((replica, at) => {
-      const own = at === 0 ? terms : terms.slice(0, Math.max(0, terms.length - at));
-      replica.term = terms.at(-1);
-      replica.log = { written: own.length, flushed: own.length, committed: Math.max(0, terms.length - 2), applied: Math.max(0, terms.length - 3), terms: own };
-      delete replica.figures;
-    });
-    frames.push({ ...frame, messages, events: event ? [event(time)] : [] });
-  };
-  const message = (from, to, kind, sent, arrives = sent + 12) => ({ from: idOf(from), to: idOf(to), kind, sent, ...(arrives ? { arrives } : {}) });
-  add(0, -1, [1, 1, 2], [], say(null, 'remark', 'Nobody leads at first.', '开始时没有领导者。'));
-  add(150, -1, [1, 1, 2], [message(0, 1, 'RequestVote', 150), message(0, 2, 'RequestVote', 150, null)], say(0, 'election', 'asks for votes in term 3.', '在任期 3 请求投票。'));
-  add(162, -1, [1, 1, 2], [message(1, 0, 'RequestVote reply', 162)], say(1, 'election', `votes for ${idOf(0)}.`, `投票给 ${idOf(0)}。`));
-  add(174, 0, [1, 1, 2, 3], [message(0, 1, 'AppendEntries', 174), message(0, 2, 'AppendEntries', 174, 190)], say(0, 'election', 'leads term 3.', '在任期 3 当选领导者。'));
-  add(186, 0, [1, 1, 2, 3], [message(0, 2, 'AppendEntries', 174, 190), message(1, 0, 'AppendEntries reply', 186)]);
-  add(198, 0, [1, 1, 2, 3, 3], []);
-  add(60198, 0, [1, 1, 2, 3, 3, 3], [message(0, 1, 'AppendEntries', 60198)], say(0, 'data', 'took a write.', '接受了一次写入。'));
-  add(60210, 0, [1, 1, 2, 3, 3, 3], []);
-  return {
-    title: { en: 'An election, and a write', zh: '一次选举和一次写入' },
-    about: { en: 'A replica wins an election although one of its messages is lost. Much later, it takes a write.', zh: '一个副本赢得选举，尽管它的一条消息丢失了。很久以后，它接受了一次写入。' },
-    frames,
-  };
 }

@@ -8,7 +8,7 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-for (const [name, server] of Object.entries({ watch: {}, demo: { mode: 'demo' }, recording: { showsRecording: true } })) {
+for (const [name, server] of Object.entries({ watch: {}, demo: { mode: 'demo' } })) {
   for (const [size, long] of [[3, false], [5, true], [7, false], [7, true]]) {
     test(`${name}, ${size} replicas${long ? ' with long names' : ''}`, () => withPage(browser, { ...server, size, long, down: size > 3 ? [1] : [] }, {}, async page => {
       for (const language of ['en', 'zh-CN']) {
@@ -69,7 +69,7 @@ function faults() {
     for (let each = element; each && each !== document.body; each = each.parentElement) {
       const style = getComputedStyle(each);
       const box = each.getBoundingClientRect();
-      const panel = each.matches('.verdict, .replicas-side, .timeline, .plots, .playbar, svg[role="img"]');
+      const panel = each.matches('.verdict, .replicas-side, .timeline, .plots, svg[role="img"]');
       if (style.overflowX === 'visible' && !panel) continue;
       clip.left = Math.max(clip.left, box.left);
       clip.right = Math.min(clip.right, box.right);

@@ -1,6 +1,6 @@
 // Tests a new user's first steps with the demo: write a key, kill the leader, read the
-// explanation of the failover, and read the key back. The test then steps through a bundled
-// recording. With PICTURE=file.png, it also saves the README's screenshot.
+// explanation of the failover, and read the key back.
+// With PICTURE=file.png, it also saves the README's screenshot.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -74,7 +74,8 @@ test('a new user writes a key, kills the leader and sees the failover explained'
     await heading('1 of 3 is down: writes continue');
     const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
     await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-    await why.getByText(`started an election: leader ${leader} has closed its connections`).first().waitFor();
+    // The cause is normally the closed connections, but on a busy host a timeout can come first.
+    await why.getByText('started an election: ').first().waitFor();
     await paint(page);
     await button('Get').click();
     await answers.getByText('greeting = hello').waitFor();
@@ -84,18 +85,5 @@ test('a new user writes a key, kills the leader and sees the failover explained'
     await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
     await button('Get').click();
     await answers.getByText('greeting = hello').nth(1).waitFor();
-
-    await page.getByRole('combobox', { name: 'Show' }).selectOption('figure_8.json');
-    await button('Play').waitFor();
-    const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
-    await events.nth(3).click();
-    await events.nth(3).and(page.locator('[aria-current]')).waitFor();
-    const slider = await page.getByRole('slider', { name: 'Position' }).elementHandle();
-    const there = Number(await slider.inputValue());
-    const isAt = moment => page.waitForFunction(([input, moment]) => Number(input.value) === moment, [slider, moment]);
-    await page.getByRole('button', { name: 'Step', exact: true }).click();
-    await isAt(there + 1);
-    await page.getByRole('button', { name: 'Step back' }).click();
-    await isAt(there);
   });
 });

@@ -39,17 +39,6 @@ test('clicking an event shows its frame, and a button returns to the live view',
   assert.equal(await page.getByText('Viewing history').count(), 0);
 }));
 
-test('a clicked event is marked even if its frame has other events', () => withPage(browser, { mode: 'demo' }, {}, async page => {
-  await page.evaluate(() => { location.hash = 'figure_8.json'; });
-  await page.getByRole('button', { name: 'Play' }).waitFor();
-  const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
-  // These two events belong to the same frame.
-  for (const at of [6, 7]) {
-    await events.nth(at).click();
-    await events.nth(at).and(page.locator('[aria-current]')).waitFor();
-  }
-}));
-
 test('filters show only matching events', () => withPage(browser, {}, {}, async page => {
   await page.getByRole('combobox', { name: 'Replica' }).selectOption('ada');
   await page.getByRole('combobox', { name: 'Type' }).selectOption('Elections');

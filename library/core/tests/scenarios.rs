@@ -7,8 +7,6 @@
 //!
 //! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios` rewrites the expected
 //! transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.
-//!
-//! The scenarios in `recordings/` produce the dashboard's recordings (see `harness/recording.rs`).
 
 mod harness;
 
@@ -25,15 +23,6 @@ fn scenarios_match_their_transcripts() {
         .filter_map(|path| harness::play(path))
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-/// Each recorded scenario passes all safety checks when its bug is disabled.
-/// `testing/sim/recordings` also runs the scenario with the bug enabled and writes the recording.
-#[test]
-fn recordings_can_be_generated() {
-    for path in scripts_in("tests/recordings") {
-        harness::recording::record(&path);
-    }
 }
 
 fn scripts_in(dir: &str) -> Vec<PathBuf> {

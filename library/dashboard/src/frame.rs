@@ -1,22 +1,9 @@
 //! The dashboard's data model. A [`Frame`] contains everything that is displayed for one point in
 //! time.
 //!
-//! All times are in milliseconds. Timestamps are relative to the Unix epoch, or to the start of a
-//! simulated run.
+//! All times are in milliseconds. Timestamps are relative to the Unix epoch.
 
 use serde::{Deserialize, Serialize};
-
-/// A completed run that the dashboard can replay.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Recording {
-    /// The title.
-    pub title: Text,
-    /// A short description, which may be empty.
-    #[serde(default)]
-    pub about: Text,
-    /// The frames, in time order.
-    pub frames: Vec<Frame>,
-}
 
 /// A text in each of the dashboard's languages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +21,6 @@ pub struct Frame {
     pub time: f64,
     /// The replicas, sorted by name.
     pub replicas: Vec<Replica>,
-    /// The messages in flight. Only available in recordings.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub messages: Vec<Message>,
     /// The events since the previous frame.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<PageEvent>,
@@ -144,9 +128,6 @@ pub struct Log {
     pub committed: u64,
     /// The index of the last entry applied to the state machine.
     pub applied: u64,
-    /// The terms of the most recent entries, oldest first. Only available in recordings.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub terms: Vec<u64>,
 }
 
 /// An election timer.
@@ -184,23 +165,6 @@ pub struct ReplicaMetrics {
     pub median: f64,
     /// The p99 sync latency.
     pub p99: f64,
-}
-
-/// A message in flight.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Message {
-    /// The ID of the sender.
-    pub from: String,
-    /// The ID of the recipient.
-    pub to: String,
-    /// The message type as named in the Raft paper, such as `RequestVote` or `AppendEntries`,
-    /// followed by `reply` for a response.
-    pub kind: String,
-    /// The time at which it was sent.
-    pub sent: f64,
-    /// The time at which the message arrives, or `None` if the message is lost.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub arrives: Option<f64>,
 }
 
 /// An event in the dashboard's timeline.

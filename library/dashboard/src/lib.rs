@@ -31,9 +31,6 @@
 #![warn(missing_debug_implementations)]
 
 pub mod frame;
-
-#[cfg(feature = "serve")]
 mod live;
 
-#[cfg(feature = "serve")]
 pub use live::{Dashboard, Peers, Recorder, now};

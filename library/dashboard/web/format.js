@@ -1,10 +1,5 @@
 // Formatting of numbers, times and names.
 
-/** Unix timestamps are larger than this, whereas simulated runs start at zero. */
-const FIRST_DATE = 1e11;
-
-const isDate = time => time > FIRST_DATE;
-
 export const number = value => Math.round(value).toLocaleString('en-US');
 
 /** Formats a short duration, such as `0.41 ms`. */
@@ -29,22 +24,8 @@ export function long(time, units) {
   return two.map(([value, unit]) => `${value} ${unit}`).join(' ');
 }
 
-/** Formats the time of day, or the elapsed time in a simulated run. */
-export function clock(time) {
-  return isDate(time) ? new Date(time).toTimeString().slice(0, 8) : `${(time / 1000).toFixed(3)} s`;
-}
-
-/** Formats the time since the start of a recording. */
-export function sinceStart(time) {
-  const seconds = time / 1000;
-  if (seconds < 60) return `${seconds.toFixed(3)} s`;
-  const two = value => String(Math.floor(value)).padStart(2, '0');
-  if (seconds < 600) return `${Math.floor(seconds / 60)}:${(seconds % 60).toFixed(3).padStart(6, '0')}`;
-  return `${Math.floor(seconds / 3600)}:${two((seconds / 60) % 60)}:${two(seconds % 60)}`;
-}
-
-/** Formats the time of an event for the timeline. */
-export const eventTime = (time, start) => (start === null ? clock(time) : sinceStart(time - start));
+/** Formats the time of day. */
+export const clock = time => new Date(time).toTimeString().slice(0, 8);
 
 /**
  * Shortens names to `room` characters, replacing their common prefix and suffix with `…`.

@@ -70,17 +70,6 @@ function sinceWhen(replica, before, now) {
   return old && old.condition === replica.condition ? old.since : now;
 }
 
-/** Returns the index of the last frame up to a time, or -1. */
-export function lastBefore(frames, time) {
-  let [low, high] = [0, frames.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (frames[middle].time <= time) low = middle + 1;
-    else high = middle;
-  }
-  return low - 1;
-}
-
 /** Returns the reachable leader with the highest term. An unreachable replica may still consider itself the leader. */
 export function leaderOf(frame) {
   const leaders = frame.replicas.filter(({ state, condition }) => state === 'leader' && condition === 'runs');

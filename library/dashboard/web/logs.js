@@ -7,19 +7,12 @@ import { useWords } from './words.js';
 /** The stages of an entry. Each is drawn over the one before it. */
 export const stages = ['written', 'flushed', 'committed', 'applied'];
 
-/** The width of an entry box, in pixels. */
-const BOX = 30;
 const SMALLEST = 40;
 
 /** Returns the range of log indexes to display, which is the same for all replicas. */
-export function partOf(frame, width) {
+export function partOf(frame) {
   const logs = frame.replicas.map(({ log }) => log);
   const to = Math.max(0, ...logs.map(({ written }) => written));
-  if (logs.some(({ terms }) => terms?.length)) {
-    const first = Math.min(...logs.filter(({ terms }) => terms?.length).map(({ written, terms }) => written - terms.length + 1));
-    const boxes = Math.max(1, Math.floor(width / BOX));
-    return { boxes: true, from: Math.max(1, first, to - boxes + 1), size: boxes, to };
-  }
   // Widen the index range to include running replicas that are lagging. The log of a replica that
   // is down may end before the start of the range.
   const running = frame.replicas.filter(({ condition, part, is_inferred }) => condition === 'runs' && part !== 'none' && !is_inferred);
@@ -27,20 +20,15 @@ export function partOf(frame, width) {
   const lack = to - Math.min(to, ...lows);
   let size = SMALLEST;
   while (size < lack * 1.2) size *= size % 4 ? 2 : 2.5;
-  return { boxes: false, from: to - size + 1, size, to };
+  return { from: to - size + 1, size, to };
 }
 
 /** The index axis above the logs. */
 export function Axis({ part }) {
   const words = useWords();
-  const { from, to, size } = part;
-  if (!part.boxes) {
-    return html`
-      <span>${words.entries(number(Math.max(1, from)), number(Math.max(1, to)))}</span>
-      <span class="key" aria-hidden="true">${stages.map(stage => html`<i class=${stage} />${words.stages[stage].toLowerCase()} `)}</span>`;
-  }
-  const indexes = Array.from({ length: Math.min(size, to - from + 1) }, (_, at) => from + at);
-  return html`<span class="boxes axis" style="--boxes:${size}">${indexes.map(index => html`<span key=${index}>${index}</span>`)}</span>`;
+  return html`
+    <span>${words.entries(number(Math.max(1, part.from)), number(Math.max(1, part.to)))}</span>
+    <span class="key" aria-hidden="true">${stages.map(stage => html`<i class=${stage} />${words.stages[stage].toLowerCase()} `)}</span>`;
 }
 
 export function Log({ log, part }) {
@@ -51,7 +39,6 @@ export function Log({ log, part }) {
   return html`
     <div class="log">
       <span class="hidden">${words.logText(log, number)}</span>
-      ${part.boxes && html`<${Boxes} log=${log} part=${part} />`}
       <div class="strip" aria-hidden="true">
         ${stages.map(stage => html`<i class=${stage} style="width:${share(Math.min(log[stage], Math.max(log.written, log.committed)))}" />`)}
         ${before && html`<span>${log.written === 0 ? words.emptyLog : words.farBehind(number(from - log.written - 1))}</span>`}
@@ -59,18 +46,8 @@ export function Log({ log, part }) {
     </div>`;
 }
 
-/** Draws each entry as a box labeled with its term, as in the Raft paper. */
-function Boxes({ log, part }) {
-  const first = log.written - (log.terms?.length ?? 0) + 1;
-  const boxes = Array.from({ length: part.size }, (_, at) => {
-    const term = log.terms?.[part.from + at - first];
-    return term === undefined ? html`<span />` : html`<span class="box term-${term % 6}">${term}</span>`;
-  });
-  return html`<div class="boxes" style="--boxes:${part.size}" aria-hidden="true">${boxes}</div>`;
-}
-
 /** The legend for the four stages. */
-export function StageLegend({ health, boxes }) {
+export function StageLegend({ health }) {
   const words = useWords();
   return html`
     <section class="stages">
@@ -87,6 +64,5 @@ export function StageLegend({ health, boxes }) {
             <dd>${words.stagesWhy[stage](health.all, health.needed)}</dd>
           </div>`)}
       </dl>
-      ${boxes && html`<p>${words.termsWhy}</p>`}
     </section>`;
 }

@@ -8,7 +8,7 @@ const GUESS = 33;
 /** The number of extra items rendered beyond each edge, so that scrolling shows no gaps. */
 const SPARE = 8;
 
-export function LongList({ items, current, follow, row, choose, label, mark }) {
+export function LongList({ items, current, row, choose, label }) {
   const box = useRef();
   const width = useWidth(box);
   const [scroll, setScroll] = useState(0);
@@ -23,9 +23,6 @@ export function LongList({ items, current, follow, row, choose, label, mark }) {
   useLayoutEffect(() => {
     if (measure(box.current, items, width)) measured(count => count + 1);
   });
-  useLayoutEffect(() => {
-    if (follow && current >= 0) reveal(box.current, tops, current);
-  }, [current, follow]);
 
   const move = event => {
     const to = target(event, focus, items.length);
@@ -46,7 +43,7 @@ export function LongList({ items, current, follow, row, choose, label, mark }) {
       ${items.slice(first, last).map((item, offset) => {
         const at = first + offset;
         return html`
-          <li key=${keyOf(item)} data-at=${at} class=${mark(item)} aria-setsize=${items.length} aria-posinset=${at + 1}>
+          <li key=${keyOf(item)} data-at=${at} aria-setsize=${items.length} aria-posinset=${at + 1}>
             <button type="button" tabindex=${at === reachable ? 0 : -1} aria-current=${at === current ? 'true' : undefined}
               onFocus=${() => setFocused(item)} onClick=${() => choose(item)}>${row(item)}</button>
           </li>`;

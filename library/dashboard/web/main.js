@@ -3,9 +3,7 @@
 import { html, render } from './preact.js';
 import { History } from './history.js';
 import { follow } from './live.js';
-import { kindsIn } from './messages.js';
 import { Page } from './page.js';
-import { Player } from './player.js';
 import { firstLanguage, languages, remember } from './words.js';
 
 const state = {
@@ -17,7 +15,6 @@ const state = {
   lost: null,
   /** The selected event, or `null` for the live view. */
   selected: null,
-  recording: null,
   /** The response to the last action. */
   answer: null,
   failed: null,
@@ -46,11 +43,6 @@ const actions = {
     setLanguage(state.language === 'en' ? 'zh' : 'en');
     remember(state.language);
   },
-  /** Shows the recording `file`, or the live cluster if it is empty. */
-  show(file) {
-    history.replaceState(null, '', file ? `#${file}` : location.pathname + location.search);
-    showChosen();
-  },
   /** Sends an action to the server, and returns the response with its text in the user's language. */
   async send(request) {
     try {
@@ -77,21 +69,6 @@ async function load(path) {
   return response.json();
 }
 
-/** Shows the recording named in the URL fragment, which allows links to recordings. */
-async function showChosen() {
-  state.recording?.player.pause();
-  const file = decodeURIComponent(location.hash.slice(1));
-  if (!file) return set({ recording: null, failed: null });
-  try {
-    const { frames, ...rest } = await load(`recordings/${file}`);
-    const past = new History();
-    frames.forEach(frame => past.add(frame));
-    return set({ recording: { ...rest, file, history: past, player: new Player(past.frames, changed), kinds: kindsIn(frames) }, failed: null });
-  } catch {
-    return set({ failed: 'broken' });
-  }
-}
-
 function watchGroup() {
   set({ live: new History() });
   // After a reconnect the server resends its history, so skip frames that were already received.
@@ -112,8 +89,6 @@ async function start() {
     return;
   }
   watchGroup();
-  addEventListener('hashchange', showChosen);
-  showChosen();
 }
 
 setLanguage(state.language);

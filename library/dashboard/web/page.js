@@ -1,19 +1,16 @@
-// The top-level layout, which selects the cluster or recording and the frame to display.
+// The top-level layout, which selects the frame to display.
 
-import { html, useState } from './preact.js';
+import { html } from './preact.js';
 import { clock, long } from './format.js';
 import { healthOf } from './health.js';
 import { StageLegend } from './logs.js';
-import { messagesAt } from './messages.js';
-import { PlayBar } from './playbar.js';
-import { toldBy } from './player.js';
 import { Plots } from './plots.js';
 import { Replicas } from './replicas.js';
 import { Ring } from './ring.js';
-import { Button, useTitle } from './shared.js';
+import { Button } from './shared.js';
 import { Timeline } from './timeline.js';
 import { TryIt } from './tryit.js';
-import { Majority, Told, Verdict } from './verdict.js';
+import { Majority, Verdict } from './verdict.js';
 import { Words, languages } from './words.js';
 
 export function Page({ state, actions }) {
@@ -25,27 +22,18 @@ export function Page({ state, actions }) {
     <//>`;
 }
 
-function Top({ state: { about, recording }, actions, words }) {
+function Top({ state: { about }, actions, words }) {
   return html`
     <header class="top">
       <span class="brand"><img src="icon.svg" alt="" width="22" height="22" />${words.title}</span>
-      ${about && html`<span class="mode">${words.modes[recording ? 'play' : about.mode]}</span>`}
-      ${about?.recordings?.length > 0 && html`
-        <label>${words.show}
-          <select onChange=${event => actions.show(event.target.value)}>
-            <option value="" selected=${!recording}>${words.liveGroup}</option>
-            ${about.recordings.map(({ file, title }) => html`
-              <option key=${file} value=${file} selected=${recording?.file === file}>${title[words.language]}</option>`)}
-          </select>
-        </label>`}
+      ${about && html`<span class="mode">${words.modes[about.mode]}</span>`}
       <button type="button" lang=${words.language === 'en' ? 'zh' : 'en'} onClick=${actions.switchLanguage}>${words.other}</button>
     </header>`;
 }
 
 function Shown({ state, actions, words }) {
-  const { recording, live, failed } = state;
+  const { live, failed } = state;
   if (failed) return html`<p class="failed" role="alert">${words[failed]}</p>`;
-  if (recording) return html`<${Recorded} recording=${recording} words=${words} />`;
   if (!live?.last) return html`<p class="failed" role="status">${state.lost ? words.unreachable : ''}</p>`;
   return html`<${Live} state=${state} actions=${actions} words=${words} />`;
 }
@@ -63,8 +51,7 @@ function Live({ state, actions, words }) {
     </div>`;
   return html`
     ${selected && html`<${Past} ...${{ history, selected, lost, actions, words }} />`}
-    <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, start: null, choose: actions.choose }}
-      messages=${[]} kinds=${[]} time=${frame.time}>
+    <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, choose: actions.choose }}>
       ${about.mode === 'demo' && html`<${TryIt} url=${about.url} send=${actions.send} />`}
     <//>`;
 }
@@ -93,46 +80,23 @@ function Past({ history, selected, lost, actions, words }) {
     </div>`;
 }
 
-function Recorded({ recording: { title, about, history, player, kinds }, words }) {
-  useTitle(title[words.language]);
-  const { frames } = history;
-  const { at, time } = player;
-  const start = frames[0].time;
-  const told = toldBy(frames.slice(0, at + 1).findLast(({ events }) => events?.length) ?? {});
-  const [selected, setSelected] = useState(null);
-  const choose = event => {
-    setSelected(event);
-    player.pause();
-    player.go(frames.indexOf(event.frame));
-  };
-  return html`
-    <div class="about"><h2>${title[words.language]}</h2><p>${about?.[words.language]}</p></div>
-    <${PlayBar} player=${player} start=${start} />
-    <${Group} ...${{ history, frame: frames[at], start, told, selected, choose, time, kinds }}
-      messages=${messagesAt(frames[at], frames[at + 1], time)} />`;
-}
-
 /** The cluster at one point in time, with the events that led up to it. */
-function Group({ history, frame, messages, kinds, time, start, told, past, selected, lost, act, buttons, choose, children }) {
+function Group({ history, frame, past, selected, lost, act, buttons, choose, children }) {
   const health = healthOf(frame);
   const still = matchMedia('(prefers-reduced-motion: reduce)').matches;
-  const boxes = frame.replicas.some(({ log }) => log.terms?.length);
   return html`
-    <div class="group ${lost ? 'lost' : ''} ${past ? 'old' : ''} ${start === null ? '' : 'recorded'}">
-      ${told
-        ? html`<${Told} told=${told} health=${health} names=${history.names} />`
-        : html`<${Verdict} health=${health} lost=${lost} now=${Date.now()} />`}
+    <div class="group ${lost ? 'lost' : ''} ${past ? 'old' : ''}">
+      <${Verdict} health=${health} lost=${lost} now=${Date.now()} />
       <div class="replicas-side">
-        <${Ring} ...${{ frame, messages, kinds, time, still }} />
+        <${Ring} frame=${frame} still=${still} />
         <div class="why">
           <${Majority} health=${health} />
-          <${StageLegend} health=${health} boxes=${boxes} />
+          <${StageLegend} health=${health} />
         </div>
         <div class="table"><${Replicas} frame=${frame} act=${act} />${buttons}</div>
         ${children}
       </div>
-      <${Timeline} ...${{ history, frame, selected, start, choose }} />
+      <${Timeline} ...${{ history, frame, selected, choose }} />
       <${Plots} history=${history} frame=${frame} />
     </div>`;
 }
-

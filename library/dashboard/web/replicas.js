@@ -1,17 +1,16 @@
 // The replica table: a text equivalent of the diagram, plus logs and action buttons.
 
-import { html, useRef } from './preact.js';
+import { html } from './preact.js';
 import { number, short } from './format.js';
 import { behindLeader } from './health.js';
 import { leaderOf, termOf } from './history.js';
 import { Axis, Log, partOf } from './logs.js';
-import { Button, useWidth } from './shared.js';
+import { Button } from './shared.js';
 import { useWords } from './words.js';
 
 export function Replicas({ frame, act }) {
   const words = useWords();
-  const axis = useRef();
-  const part = partOf(frame, useWidth(axis));
+  const part = partOf(frame);
   const leader = leaderOf(frame);
   const columns = ['replica', 'state', 'term', 'log', 'behind', 'roundTrip', ...(act ? ['actions'] : [])];
   // The rows use CSS grid, which makes some browsers drop table semantics, so set the ARIA roles
@@ -20,7 +19,7 @@ export function Replicas({ frame, act }) {
     <table class="replicas" role="table" aria-label=${words.group}>
       <thead role="rowgroup"><tr role="row">
         ${columns.map(column => html`
-          <th key=${column} role="columnheader" class=${column} ref=${column === 'log' ? axis : undefined}>
+          <th key=${column} role="columnheader" class=${column}>
             <span class=${column === 'log' ? 'title' : 'hidden'}>${words.columns[column]}</span>
             ${column === 'log' && html`<${Axis} part=${part} />`}
           </th>`)}

@@ -1,36 +1,31 @@
-// The cluster diagram: replicas in a ring, the leader's links, and messages.
+// The cluster diagram: replicas in a ring, and the leader's links. The playground uses it too.
 
 import { html, useRef } from './preact.js';
 import { number, short, shortNames } from './format.js';
 import { behindLeader } from './health.js';
 import { leaderOf, termOf } from './history.js';
-import { Dots, MessageLegend } from './messages.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
 
 /** Below this width, the diagram is compact and omits details that the table also shows. */
 const WIDE = 420;
 
-export function Ring({ frame, messages, time, still, kinds }) {
+export function Ring({ frame, still }) {
   const words = useWords();
   const box = useRef();
   const width = useWidth(box);
   const leader = leaderOf(frame);
-  const recorded = kinds.length > 0;
-  const places = width ? placesIn(width, frame.replicas.map(({ id, name }) => ({ id, name: words.subject(name) })), recorded) : null;
+  const places = width ? placesIn(width, frame.replicas.map(({ id, name }) => ({ id, name: words.subject(name) }))) : null;
   return html`
     <figure class="ring" ref=${box}>
       ${places && html`
         <svg width=${width} height=${places.height} role="img" aria-label=${words.drawing}>
-          ${recorded && html`<path class="mesh" d=${meshOf([...places.places.values()])} />`}
-          ${leader && frame.replicas.filter(to => to !== leader && to.condition !== 'unknown' && (!recorded || hears(leader, to))).map(to => html`
+          ${leader && frame.replicas.filter(to => to !== leader && to.condition !== 'unknown').map(to => html`
             <${Link} key=${to.id} leader=${leader} to=${to} places=${places} />`)}
           ${frame.replicas.map(replica => html`
-            <${Node} key=${replica.id} replica=${replica} places=${places} time=${still ? null : time - frame.time} />`)}
-          <${Dots} messages=${messages} time=${time} still=${still} places=${places} />
+            <${Node} key=${replica.id} replica=${replica} places=${places} still=${still} />`)}
         </svg>`}
       <figcaption>
-        <${MessageLegend} kinds=${kinds} />
         <p>${words.termLegend}</p>
         ${!still && frame.replicas.some(({ timer }) => timer) && html`<p>${words.ringLegend}</p>`}
       </figcaption>
@@ -38,13 +33,12 @@ export function Ring({ frame, messages, time, still, kinds }) {
 }
 
 /** Computes the layout, including each replica's position by ID. */
-function placesIn(width, replicas, recorded) {
+export function placesIn(width, replicas) {
   const wide = width >= WIDE;
   const radius = wide ? 32 : 23;
   const label = 48;
   const many = replicas.length > 5;
-  // In a recording, leave room for the logs to be visible together with the diagram.
-  const height = wide ? (many ? 480 : recorded ? 330 : 400) : (many ? 430 : 310);
+  const height = wide ? (many ? 480 : 400) : (many ? 430 : 310);
   const [across, top] = [Math.min(width / 2 - (wide ? 90 : 48), 260), radius + label];
   const letters = wide ? 20 : 12;
   const names = shortNames(replicas.map(({ name }) => name), letters);
@@ -61,13 +55,8 @@ function placesIn(width, replicas, recorded) {
   return { places, radius, height, wide, labelled: replicas.length <= (wide ? 5 : 3) };
 }
 
-const hears = (leader, { id }) => leader.followers?.some(follower => follower.id === id);
-
-/** Returns an SVG path that connects every pair of replicas. */
-const meshOf = places => places.flatMap((from, at) => places.slice(at + 1).map(to => `M${from.x} ${from.y}L${to.x} ${to.y}`)).join('');
-
-/** Draws a replica. `time` is the time elapsed since the frame, or `null` to hide the animated election timer. */
-function Node({ replica, places, time }) {
+/** Draws a replica. `still` hides the animated election timer. */
+export function Node({ replica, places, still }) {
   const words = useWords();
   const { x, y, up, name } = places.places.get(replica.id);
   const { radius } = places;
@@ -80,7 +69,7 @@ function Node({ replica, places, time }) {
     <g class="node ${runs ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
       <title>${replica.name}: ${detail}, ${words.term} ${termOf(replica)}</title>
       <circle class="body" r=${radius} />
-      ${runs && replica.timer && time !== null && html`<${TimerArc} timer=${replica.timer} passed=${time} radius=${radius + 5} />`}
+      ${runs && replica.timer && !still && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}
       ${!runs && replica.condition !== 'unknown' && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
       <text class="small" y=${-radius * 0.3}>${words.term}</text>
       <text class="number" y=${radius * 0.42}>${termOf(replica)}</text>
@@ -89,8 +78,8 @@ function Node({ replica, places, time }) {
     </g>`;
 }
 
-function TimerArc({ timer, passed, radius }) {
-  const part = Math.min(1, (timer.elapsed + passed) / timer.timeout) || 0;
+function TimerArc({ timer, radius }) {
+  const part = Math.min(1, timer.elapsed / timer.timeout) || 0;
   return html`
     <circle class="track" r=${radius} />
     <circle class="timer" r=${radius} pathLength="1" transform="rotate(-90)" stroke-dasharray="${part} 2" />`;

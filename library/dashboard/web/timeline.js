@@ -2,15 +2,15 @@
 
 import { html, useMemo, useState } from './preact.js';
 import { lastChange } from './changes.js';
-import { eventTime } from './format.js';
+import { clock } from './format.js';
 import { KindMark, Said } from './shared.js';
 import { LongList } from './longlist.js';
 import { useWords } from './words.js';
 
 const kinds = ['election', 'members', 'data', 'trouble', 'remark'];
 
-/** `start` is the start time of a recording, or `null` for a live cluster, whose newest events are listed first. */
-export function Timeline({ history, frame, selected, start, choose }) {
+/** Lists the events, newest first. */
+export function Timeline({ history, frame, selected, choose }) {
   const words = useWords();
   const [replica, setReplica] = useState('');
   const [kind, setKind] = useState('');
@@ -18,13 +18,13 @@ export function Timeline({ history, frame, selected, start, choose }) {
   const shown = useMemo(() => {
     const fits = event => (!kind || event.kind === kind) && (!replica || (event.replica ?? 'group') === replica);
     const list = replica || kind ? events.filter(fits) : [...events];
-    return start === null ? list.reverse() : list;
-  }, [events, events.length, replica, kind, start]);
-  const current = selected || start !== null ? currentIndex(shown, frame, selected, start) : -1;
-  const row = event => html`<${Sentence} event=${event} names=${history.names} start=${start} />`;
+    return list.reverse();
+  }, [events, events.length, replica, kind]);
+  const current = selected ? currentIndex(shown, frame, selected) : -1;
+  const row = event => html`<${Sentence} event=${event} names=${history.names} />`;
   return html`
     <section class="timeline" aria-labelledby="happened">
-      <${Change} ...${{ history, frame, start, choose }} />
+      <${Change} ...${{ history, frame, choose }} />
       <div class="head">
         <h2 id="happened">${words.happened}</h2>
         <div class="filters">
@@ -35,23 +35,21 @@ export function Timeline({ history, frame, selected, start, choose }) {
         </div>
       </div>
       ${shown.length ? html`
-        <${LongList} items=${shown} current=${current} follow=${start !== null} row=${row} choose=${choose} label=${words.happened}
-          mark=${event => (start !== null && event.frame.time > frame.time ? 'future' : '')} />`
+        <${LongList} items=${shown} current=${current} row=${row} choose=${choose} label=${words.happened} />`
       : html`<p class="none">${events.length ? words.noMatch : words.nothing}</p>`}
     </section>`;
 }
 
 /** Returns the index of the selected event if it belongs to `frame`, and otherwise that of the newest event up to `frame`. */
-function currentIndex(events, frame, selected, start) {
+function currentIndex(events, frame, selected) {
   if (selected?.frame === frame && events.includes(selected)) return events.indexOf(selected);
-  const shows = event => event.frame.time <= frame.time;
-  return start === null ? events.findIndex(shows) : events.findLastIndex(shows);
+  return events.findIndex(event => event.frame.time <= frame.time);
 }
 
-function Sentence({ event, names, start }) {
+function Sentence({ event, names }) {
   const words = useWords();
   return html`
-    <time>${eventTime(event.time, start)}</time>
+    <time>${clock(event.time)}</time>
     <${KindMark} kind=${event.kind} />
     <span class="said"><span class="hidden">${words.kinds[event.kind]}: </span><${Said} event=${event} names=${names} /></span>`;
 }
@@ -65,7 +63,7 @@ function Filter({ label, any, value, change, options }) {
 }
 
 /** Explains the last leader change. */
-function Change({ history, frame, start, choose }) {
+function Change({ history, frame, choose }) {
   const words = useWords();
   const change = lastChange(history, frame);
   if (!change?.why.length) return null;
@@ -76,7 +74,7 @@ function Change({ history, frame, start, choose }) {
       <h2 id="change">${title}</h2>
       <ol>
         ${change.why.map(event => html`
-          <li><button type="button" onClick=${() => choose(event)}><${Sentence} event=${event} names=${history.names} start=${start} /></button></li>`)}
+          <li><button type="button" onClick=${() => choose(event)}><${Sentence} event=${event} names=${history.names} /></button></li>`)}
       </ol>
     </section>`;
 }

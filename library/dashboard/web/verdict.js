@@ -3,7 +3,7 @@
 import { html } from './preact.js';
 import { clock, long, number } from './format.js';
 import { levels } from './health.js';
-import { Said, useTitle } from './shared.js';
+import { useTitle } from './shared.js';
 import { useWords } from './words.js';
 
 const marks = {
@@ -11,7 +11,6 @@ const marks = {
   warn: 'M12 5v9M12 18v1',
   bad: 'M6 6 18 18M18 6 6 18',
   wait: 'M6 12h1M12 12h1M18 12h1',
-  told: 'M7 8h10M7 12h10M7 16h6',
 };
 
 const Mark = ({ level }) => html`<svg class="mark" viewBox="0 0 24 24" aria-hidden="true"><path d=${marks[level]} /></svg>`;
@@ -29,21 +28,6 @@ export function Verdict({ health, lost, now }) {
         ${lost && html`<p>${words.lostFor(long(now - lost, words.units))}</p>`}
         ${!lost && health.problems.length > 0 && html`
           <ul>${health.problems.map(problem => html`<li key=${problem.replica.id}>${problemText(problem, words)}</li>`)}</ul>`}
-      </div>
-    </div>`;
-}
-
-/** The banner for a recording. Events come first and health second, because a cluster that violates a rule may still look healthy. */
-export function Told({ told, health, names }) {
-  const words = useWords();
-  const stands = health.verdict === 'well' ? words.leads(health) : words[health.verdict](health);
-  const level = told.some(({ kind }) => kind === 'trouble') ? 'bad' : 'told';
-  return html`
-    <div class="verdict ${level}">
-      <${Mark} level=${level} />
-      <div>
-        <div role="status"><h1>${told.length ? told.map(event => html`<${Said} event=${event} names=${names} /> `) : stands}</h1></div>
-        ${told.length > 0 && html`<p>${stands}</p>`}
       </div>
     </div>`;
 }

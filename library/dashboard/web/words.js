@@ -18,9 +18,7 @@ const en = {
   subject,
   replica,
   title: 'Little Raft',
-  modes: { watch: 'Live cluster', demo: 'Demo', play: 'Recording' },
-  show: 'Show',
-  liveGroup: 'Live cluster',
+  modes: { watch: 'Live cluster', demo: 'Demo' },
   health: 'Health',
 
   empty: () => 'No replicas discovered yet.',
@@ -30,13 +28,11 @@ const en = {
     + (h.spare ? `The cluster tolerates ${h.spare} ${failures(h.spare)}.` : 'Any failure will block writes.'),
   following: h => `${subject(h.leader)} is the leader. To see the other followers, merge their dashboards or open the leader's.`,
   notFollowing: () => 'This replica has no leader. To see the other replicas, merge their dashboards.',
-  leads: h => `${subject(h.leader)} is the leader, ${h.up} of ${h.all} online.`,
   degraded: h => `${h.all - h.up} of ${h.all} ${is(h.all - h.up)} ${h.gone ? 'down' : 'unreachable'}: writes continue. `
     + (h.spare ? `The cluster tolerates ${h.spare} more ${failures(h.spare)}.` : 'Another failure will block writes.'),
   lost: since => `No updates from the server since ${since}. Showing the last known state while reconnecting.`,
   lostFor: time => `Last update: ${time} ago.`,
   unreachable: 'Cannot reach the dashboard server. Retrying.',
-  broken: 'This recording could not be read.',
   problem: {
     silent: (name, since) => `${subject(name)} has not responded since ${since}.`,
     starts: (name, since) => `${subject(name)} was started at ${since} and is not responding yet.`,
@@ -64,10 +60,6 @@ const en = {
   ringLegend: 'The arc around a follower is its election timer. Every message from the leader resets it. When it expires, the follower starts an election.',
   behindShort: n => `${n} behind`,
   snapshot: 'receiving snapshot',
-  onTheirWay: 'Messages',
-  lostMessage: 'lost',
-  reply: 'reply',
-  message: (kind, from, to) => `${kind}, from ${from} to ${to}`,
 
   logs: 'Logs',
   columns: { replica: 'Replica', state: 'State', term: 'Term', log: 'Log', behind: 'Replication lag', roundTrip: 'Round-trip time', actions: 'Actions' },
@@ -85,10 +77,9 @@ const en = {
   stagesWhy: {
     written: () => "The entry is in this replica's log, but possibly only in memory.",
     flushed: () => "The entry is on this replica's disk and survives a crash.",
-    committed: (all, needed) => `The leader has confirmed that a majority (${needed} of ${all}) has the entry on disk, so it cannot be lost.`,
+    committed: (all, needed) => `Every future leader will have the entry. A leader commits an entry from its own term, and with it all earlier entries, once a majority (${needed} of ${all}) has it on disk.`,
     applied: () => 'The state machine has applied the entry, so reads can see it.',
   },
-  termsWhy: 'Each box is a log entry. Its number and color show the term in which it was created.',
 
   happened: 'Events',
   leaderWhy: (before, after) => (before ? `Why the leader changed from ${replica(before)} to ${replica(after)}` : `Why ${replica(after)} is the leader`),
@@ -107,11 +98,6 @@ const en = {
   earlier: 'Earlier',
   later: 'Later',
   now: 'Back to live',
-
-  play: 'Play', pause: 'Pause', back: 'Step back', step: 'Step', moment: 'Position', speed: 'Speed',
-  speeds: { slow: 'Slow', normal: 'Normal', fast: 'Fast' },
-  skipped: time => `Skipped ${time} of inactivity.`,
-  keys: 'Press Space to play and the arrow keys to step.',
 
   actions: { kill: 'Kill', start: 'Start', pause: 'Pause', resume: 'Resume', 'cut-off': 'Isolate', mend: 'Reconnect', replace: 'Replace' },
   add: 'Add a replica',
@@ -142,9 +128,7 @@ const zh = {
   subject: fuben,
   replica: fuben,
   title: 'Little Raft',
-  modes: { watch: '运行中的集群', demo: '演示', play: '录像' },
-  show: '显示',
-  liveGroup: '运行中的集群',
+  modes: { watch: '运行中的集群', demo: '演示' },
   health: '健康状况',
 
   empty: () => '还没有已知的副本。',
@@ -153,12 +137,10 @@ const zh = {
   well: h => `一切正常：${fuben(h.leader)} 是领导者，${h.all} 个副本中有 ${h.up} 个应答。` + (h.spare ? `可以坏 ${h.spare} 个。` : '坏一个，写入就会停止，直到它恢复。'),
   following: h => `${fuben(h.leader)} 是领导者。要查看其他跟随者，请合并它们的仪表盘，或打开领导者的仪表盘。`,
   notFollowing: () => '这个副本没有领导者。要查看其他副本，请合并它们的仪表盘。',
-  leads: h => `${fuben(h.leader)} 是领导者，${h.all} 个副本中有 ${h.up} 个应答。`,
   degraded: h => `${h.all} 个副本中有 ${h.all - h.up} 个${h.gone ? '停机' : '没有应答'}：写入照常。` + (h.spare ? `还可以再坏 ${h.spare} 个。` : '再坏一个，写入就会停止，直到它恢复。'),
   lost: since => `从 ${since} 起没有服务器的消息。页面显示的是最后已知的情况，并在不断重试。`,
   lostFor: time => `已有 ${time}。`,
   unreachable: '本页面的服务器没有应答。页面会不断重试。',
-  broken: '无法读取这段录像。',
   problem: {
     silent: (name, since) => `${fuben(name)} 从 ${since} 起没有应答。`,
     starts: (name, since) => `${fuben(name)} 在 ${since} 启动，还没有应答。`,
@@ -186,10 +168,6 @@ const zh = {
   ringLegend: '跟随者外圈的弧线是它的选举计时器。领导者的每条消息都会让它归零。弧线满一圈时，跟随者就请求投票。',
   behindShort: n => `落后 ${n}`,
   snapshot: '正在接收快照',
-  onTheirWay: '消息',
-  lostMessage: '丢失',
-  reply: '回复',
-  message: (kind, from, to) => `${kind}，从 ${from} 到 ${to}`,
 
   logs: '日志',
   columns: { replica: '副本', state: '状态', term: '任期', log: '日志', behind: '落后于领导者', roundTrip: '往返时间', actions: '操作' },
@@ -207,10 +185,9 @@ const zh = {
   stagesWhy: {
     written: () => '这条日志已在这个副本中，但可能只在内存里。',
     flushed: () => '这条日志已在这个副本的磁盘上，崩溃后仍然存在。',
-    committed: (all, needed) => `多数副本（${all} 个中的 ${needed} 个）已把它存到磁盘，领导者也已确认。它不会再丢失。`,
+    committed: (all, needed) => `以后的每个领导者都会有这条日志。领导者自己任期的日志存到多数副本（${all} 个中的 ${needed} 个）的磁盘之后，它才提交这条日志以及之前的所有日志。`,
     applied: () => '状态机已经执行了它，读者可以看到结果。',
   },
-  termsWhy: '每个方格是一条日志。数字和颜色表示写下它的领导者的任期。',
 
   happened: '发生了什么',
   leaderWhy: (before, after) => (before ? `领导者为什么从${fuben(before)} 换成${fuben(after)}` : `${fuben(after)} 为什么是领导者`),
@@ -229,11 +206,6 @@ const zh = {
   earlier: '更早',
   later: '更晚',
   now: '回到现在',
-
-  play: '播放', pause: '暂停', back: '后退一步', step: '前进一步', moment: '时刻', speed: '速度',
-  speeds: { slow: '慢', normal: '正常', fast: '快' },
-  skipped: time => `${time}内没有发生什么：已跳过。`,
-  keys: '按键：空格播放，方向键单步。',
 
   actions: { kill: '杀死', start: '启动', pause: '暂停', resume: '继续', 'cut-off': '断开', mend: '接通', replace: '替换' },
   add: '增加一个副本',

@@ -9,9 +9,6 @@ impl World {
     /// Checks that the membership in effect is the latest in the log, that each term has at most
     /// one leader, and that committed entries are durable on a majority and never change.
     pub fn check(&mut self, id: u64) {
-        if self.skips_safety_checks {
-            return;
-        }
         let machine = &self.machines[&id];
         let raft: &Raft = machine.raft();
         raft.check_invariants();
@@ -80,9 +77,6 @@ impl World {
 
     /// Checks that the sender has persisted the state that a message reports.
     pub fn check_persisted(&self, message: &Message) {
-        if self.skips_safety_checks {
-            return;
-        }
         let disk = &self.machines[&message.from.replica.0].disk;
         let has_voted = |candidate| {
             let hard = disk.hard_state;

@@ -208,16 +208,12 @@ impl World {
             "wake" => self.step(id(1), Input::Wake),
             "run" => self.run(time(words.word(1))),
             "settle" => self.with_verbosity(Verbosity::Decisions, Self::settle),
-            "crash" => {
-                self.machine(id(1)).crash();
-                self.record_action(id(1), "crashes", "崩溃");
-            }
+            "crash" => self.machine(id(1)).crash(),
             "restart" => {
                 let machine = self.machine(id(1));
                 machine.config.process += 1;
                 machine.start();
-                self.quietly(|world| world.drain(id(1)));
-                self.record_action(id(1), "restarts", "重新启动");
+                self.with_verbosity(Verbosity::Nothing, |world| world.drain(id(1)));
             }
             "unmount" => {
                 let machine = self.machines.remove(&id(1)).expect("replica should exist");
@@ -236,17 +232,10 @@ impl World {
                 let rest = line
                     .strip_prefix("quietly ")
                     .expect("`quietly` should be followed by a command");
-                self.quietly(|world| world.run_command(rest));
+                self.with_verbosity(Verbosity::Nothing, |world| world.run_command(rest));
             }
             other => panic!("unknown command {other:?}"),
         }
-    }
-
-    /// Runs `act` without adding to the transcript or the recording.
-    fn quietly(&mut self, act: impl FnOnce(&mut Self)) {
-        let film = self.film.take();
-        self.with_verbosity(Verbosity::Nothing, act);
-        self.film = film;
     }
 
     pub(super) fn with_verbosity(&mut self, verbosity: Verbosity, act: impl FnOnce(&mut Self)) {
@@ -326,7 +315,7 @@ impl World {
     }
 
     fn probe(&mut self, words: &Words<'_>) {
-        self.quietly(|world| {
+        self.with_verbosity(Verbosity::Nothing, |world| {
             world.change(words);
             world.settle();
         });

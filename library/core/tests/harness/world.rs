@@ -6,8 +6,7 @@ use littleraft_core::message::{Body, MessageClass};
 use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, State};
 
 use super::machine::Machine;
-use super::recorder::Recorder;
-use super::{narration, transcript};
+use super::transcript;
 
 /// The level of detail of the transcript.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,9 +59,6 @@ pub struct World {
     pub(super) leaders: BTreeMap<u64, MemberId>,
     /// The replica that still has committed entries that all other replicas have lost.
     pub(super) keeps_lost_entries: Option<u64>,
-    /// Whether a mutant is being recorded, which disables the checks in `checks.rs`.
-    pub(super) skips_safety_checks: bool,
-    pub(super) film: Option<Recorder>,
 }
 
 impl Default for World {
@@ -81,8 +77,6 @@ impl Default for World {
             leaders: BTreeMap::new(),
             keeps_lost_entries: None,
             unmounted: BTreeMap::new(),
-            skips_safety_checks: false,
-            film: None,
         }
     }
 }
@@ -159,7 +153,6 @@ impl World {
         let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::FollowerMatched(_));
         for event in outputs.events.iter().filter(is_told) {
             let line = format!("{id} {}", transcript::event(event));
-            self.record_event(id, narration::event(event));
             match event {
                 RaftEvent::FollowerMatched(_) => {}
                 RaftEvent::ElectionStarted(_)
@@ -189,7 +182,6 @@ impl World {
         proposed.extend(rejected.map(|(number, rejection)| (number, Err(rejection))));
         for (number, answer) in proposed {
             let what = self.tickets[number as u32 as usize - 1].clone();
-            self.record_event(id, narration::proposed(&what, &answer));
             self.print_answer(match answer {
                 Ok(position) => format!("{id} proposed {what} at {position}"),
                 Err(rejection) => format!(
@@ -200,7 +192,6 @@ impl World {
         }
         for (ticket, answer) in outputs.reads {
             let what = self.tickets[ticket as usize].clone();
-            self.record_event(id, narration::read(&answer));
             self.print_answer(match answer {
                 Ok(index) => format!("{id} reads {what} once {index} is applied"),
                 Err(rejection) => format!("{id} reads {what}: {rejection:?}"),
@@ -269,7 +260,6 @@ impl World {
             }
         };
         for entry in &entries {
-            self.record_event(id, narration::applied(entry));
             if let Some(applied) = transcript::applied(entry) {
                 self.print(format!("{id} {applied}"));
             }
@@ -283,8 +273,6 @@ impl World {
         let committed = machine.raft().committed();
         if machine.shown_committed != committed {
             machine.shown_committed = committed;
-            let is_leader = machine.raft().state() == State::Leader;
-            self.record_event(id, is_leader.then(|| narration::committed(committed)));
             self.print(format!("{id} committed {committed}"));
         }
     }
@@ -295,7 +283,6 @@ impl World {
         let said = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);
         let lost = self.cut.contains(&link) || is_bulk;
-        self.record_sent(&message, lost);
         if !lost {
             let [from, to] = [message.from, message.to].map(transcript::member);
             self.print_detail(format!("{from} -> {to}   {said}"));
@@ -305,7 +292,6 @@ impl World {
 
     pub fn deliver(&mut self, to: u64, message: Message) {
         if self.machines.contains_key(&to) {
-            self.record_arrival(&message);
             self.step(to, Input::Message(message.into()));
         }
     }
@@ -353,7 +339,6 @@ impl World {
         let is_asked = |id| voters.contains(&id);
         let is_ballot =
             |m: &Message| is_vote(m) && (is_asked(m.from.replica.0) || is_asked(m.to.replica.0));
-        self.record_pre_votes(false);
         for &voter in voters {
             let machine = self.machine(voter);
             machine.clock += machine.config.timing.election.as_nanos() as u64;
@@ -371,7 +356,6 @@ impl World {
                 break;
             }
         }
-        self.record_pre_votes(true);
         let state = self.machines[&id].raft().state();
         assert_eq!(state, State::Leader, "{id} was not elected by {voters:?}");
         for link in self.links.values_mut() {

@@ -69,7 +69,6 @@ fn replica(status: &Status) -> Replica {
             flushed: status.durable,
             committed: status.committed,
             applied: status.applied,
-            terms: Vec::new(),
         },
         timer: (status.state != State::Leader).then(|| Timer {
             elapsed: millis(status.since_last_contact),

@@ -21,7 +21,6 @@ use tokio::sync::Semaphore;
 pub use self::guard::guard;
 pub use self::server::spawn_server;
 
-use self::files::RecordingEntry;
 use super::merge::{Merge, Merger};
 use super::recorder::Recorder;
 
@@ -34,14 +33,6 @@ const STREAMS_MAX: usize = 64;
 pub enum Mode {
     Watch,
     Demo { url: String, max_replicas: usize },
-}
-
-/// The configuration that the front end loads at startup.
-#[derive(Serialize)]
-struct About {
-    #[serde(flatten)]
-    mode: Mode,
-    recordings: &'static [RecordingEntry],
 }
 
 struct Shared {
@@ -83,11 +74,9 @@ async fn index(OriginalUri(uri): OriginalUri) -> Response {
     }
 }
 
-async fn about(State(shared): State<Arc<Shared>>) -> Json<About> {
-    Json(About {
-        mode: shared.mode.clone(),
-        recordings: files::recordings(),
-    })
+/// Returns the configuration that the front end loads at startup.
+async fn about(State(shared): State<Arc<Shared>>) -> Json<Mode> {
+    Json(shared.mode.clone())
 }
 
 /// Streams the state of the cluster to a browser, as server-sent events.

@@ -104,7 +104,6 @@ impl ClusterState {
         Frame {
             time,
             replicas: replicas.collect(),
-            messages: Vec::new(),
             events: std::mem::take(&mut self.events),
         }
     }
