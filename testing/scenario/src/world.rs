@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use littleraft_core::message::{Body, MessageClass};
 use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, State};
 
-use super::machine::Machine;
-use super::transcript;
+use crate::checks::{Commit, Property, Violation};
+use crate::machine::Machine;
+use crate::transcript;
 
 /// The level of detail of the transcript.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Verbosity {
+    #[default]
     All,
     /// Everything except messages, writes, election timeouts, rejected votes and misdirected
     /// messages.
@@ -38,47 +40,36 @@ impl Rounds {
     }
 }
 
+/// A simulated cluster. It is empty until [`run_command`](Self::run_command) starts one.
+#[derive(Default)]
 pub struct World {
-    pub machines: BTreeMap<u64, Machine>,
+    pub(crate) machines: BTreeMap<u64, Machine>,
     /// The data directories that `unmount` has put aside.
-    pub unmounted: BTreeMap<u64, Machine>,
-    pub links: BTreeMap<(u64, u64), VecDeque<Message>>,
+    pub(crate) unmounted: BTreeMap<u64, Machine>,
+    pub(crate) links: BTreeMap<(u64, u64), VecDeque<Message>>,
     /// Links that drop all messages.
-    pub cut: BTreeSet<(u64, u64)>,
+    pub(crate) cut: BTreeSet<(u64, u64)>,
     /// Links that drop bulk messages.
-    pub cut_bulk: BTreeSet<(u64, u64)>,
+    pub(crate) cut_bulk: BTreeSet<(u64, u64)>,
     /// Copies of messages for the `replay` command.
-    pub kept: BTreeMap<String, Vec<Message>>,
-    pub verbosity: Verbosity,
+    pub(crate) kept: BTreeMap<String, Vec<Message>>,
+    pub(crate) verbosity: Verbosity,
     /// The description of each proposal or read, by ticket.
-    pub tickets: Vec<String>,
-    rounds: Rounds,
+    pub(crate) tickets: Vec<String>,
+    /// Whether pending writes complete after each command.
+    pub(crate) syncs_automatically: bool,
+    /// The number of messages that have been sent, including lost ones.
+    pub(crate) sent: u64,
+    pub(crate) rounds: Rounds,
     transcript: Vec<String>,
-    /// The term of each committed entry and the leader of each term, as first observed.
-    pub(super) committed: BTreeMap<u64, u64>,
-    pub(super) leaders: BTreeMap<u64, MemberId>,
+    violations: Vec<Violation>,
+    /// For each read, by ticket, the highest index that was committed before it started.
+    pub(crate) reads: BTreeMap<u64, u64>,
+    /// The committed entry at each index and the leader of each term, as first observed.
+    pub(crate) committed: BTreeMap<u64, Commit>,
+    pub(crate) leaders: BTreeMap<u64, MemberId>,
     /// The replica that still has committed entries that all other replicas have lost.
-    pub(super) keeps_lost_entries: Option<u64>,
-}
-
-impl Default for World {
-    fn default() -> Self {
-        Self {
-            machines: BTreeMap::new(),
-            links: BTreeMap::new(),
-            cut: BTreeSet::new(),
-            cut_bulk: BTreeSet::new(),
-            kept: BTreeMap::new(),
-            verbosity: Verbosity::All,
-            tickets: Vec::new(),
-            rounds: Rounds::default(),
-            transcript: Vec::new(),
-            committed: BTreeMap::new(),
-            leaders: BTreeMap::new(),
-            keeps_lost_entries: None,
-            unmounted: BTreeMap::new(),
-        }
-    }
+    pub(crate) keeps_lost_entries: Option<u64>,
 }
 
 impl World {
@@ -100,12 +91,26 @@ impl World {
         said.collect()
     }
 
-    pub fn machine(&mut self, id: u64) -> &mut Machine {
+    /// Returns the first violation of each property, in the order in which they occurred.
+    pub fn violations(&self) -> &[Violation] {
+        &self.violations
+    }
+
+    /// Records a violation, which appears in the transcript regardless of the verbosity.
+    pub(crate) fn report(&mut self, property: Property, evidence: String) {
+        if self.violations.iter().all(|old| old.property != property) {
+            let violation = Violation { property, evidence };
+            self.transcript.push(violation.to_string());
+            self.violations.push(violation);
+        }
+    }
+
+    pub(crate) fn machine(&mut self, id: u64) -> &mut Machine {
         let machine = self.machines.get_mut(&id);
         machine.unwrap_or_else(|| panic!("there is no replica {id}"))
     }
 
-    pub fn print(&mut self, line: String) {
+    pub(crate) fn print(&mut self, line: String) {
         if matches!(self.verbosity, Verbosity::All | Verbosity::Decisions) {
             self.transcript.push(line);
         }
@@ -124,14 +129,14 @@ impl World {
     }
 
     /// Passes an input to a replica and processes its outputs.
-    pub fn step(&mut self, id: u64, input: Input) {
+    pub(crate) fn step(&mut self, id: u64, input: Input) {
         self.machine(id).step(input);
         self.drain(id);
     }
 
     /// Processes a replica's outputs until there are none left. The `hold` command postpones the
     /// processing.
-    pub fn drain(&mut self, id: u64) {
+    pub(crate) fn drain(&mut self, id: u64) {
         let machine = self.machine(id);
         if machine.raft.is_none() || std::mem::take(&mut machine.is_held) {
             return;
@@ -192,10 +197,13 @@ impl World {
         }
         for (ticket, answer) in outputs.reads {
             let what = self.tickets[ticket as usize].clone();
-            self.print_answer(match answer {
+            self.print_answer(match &answer {
                 Ok(index) => format!("{id} reads {what} once {index} is applied"),
                 Err(rejection) => format!("{id} reads {what}: {rejection:?}"),
             });
+            if let Ok(index) = answer {
+                self.check_read(id, ticket, index);
+            }
         }
         for query in outputs.queries {
             let (what, from) = (transcript::payload(&query.query), query.from.replica);
@@ -278,7 +286,7 @@ impl World {
     }
 
     fn send(&mut self, message: Message) {
-        self.check_persisted(&message);
+        self.sent += 1;
         let link = (message.from.replica.0, message.to.replica.0);
         let said = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);
@@ -286,11 +294,14 @@ impl World {
         if !lost {
             let [from, to] = [message.from, message.to].map(transcript::member);
             self.print_detail(format!("{from} -> {to}   {said}"));
+        }
+        self.check_persisted(&message);
+        if !lost {
             self.links.entry(link).or_default().push_back(message);
         }
     }
 
-    pub fn deliver(&mut self, to: u64, message: Message) {
+    pub(crate) fn deliver(&mut self, to: u64, message: Message) {
         if self.machines.contains_key(&to) {
             self.step(to, Input::Message(message.into()));
         }
@@ -298,7 +309,7 @@ impl World {
 
     /// Delivers the selected pending messages, link by link. Returns whether any message was
     /// delivered.
-    pub fn deliver_all(&mut self, wanted: impl Fn(&Message) -> bool) -> bool {
+    pub(crate) fn deliver_all(&mut self, wanted: impl Fn(&Message) -> bool) -> bool {
         let mut delivered = false;
         for link in self.links.keys().copied().collect::<Vec<_>>() {
             let waiting = std::mem::take(self.links.get_mut(&link).expect("link should exist"));
@@ -310,6 +321,24 @@ impl World {
             }
         }
         delivered
+    }
+
+    /// Delivers the messages that are pending now, but not the replies to them. Returns whether
+    /// there were any.
+    pub(crate) fn deliver_pending(&mut self) -> bool {
+        let links = std::mem::take(&mut self.links);
+        let has_messages = links.values().any(|queue| !queue.is_empty());
+        for ((_, to), queue) in links {
+            for message in queue {
+                self.deliver(to, message);
+                self.sync_if_automatic();
+            }
+        }
+        has_messages
+    }
+
+    pub(crate) fn sync_if_automatic(&mut self) {
+        while self.syncs_automatically && self.flush_some(|_| true) {}
     }
 
     fn flush_some(&mut self, wanted: impl Fn(u64) -> bool) -> bool {
@@ -327,13 +356,20 @@ impl World {
     }
 
     /// Delivers messages and syncs writes until none are pending.
-    pub fn settle(&mut self) {
-        while self.deliver_all(|_| true) | self.flush_some(|_| true) {}
+    pub(crate) fn settle(&mut self) {
+        self.until_idle(|world| world.deliver_all(|_| true) | world.flush_some(|_| true));
+    }
+
+    /// Repeats `round` until it returns `false`. With a bug, replicas may never stop replying to
+    /// each other.
+    pub(crate) fn until_idle(&mut self, round: impl Fn(&mut Self) -> bool) {
+        let ends = (0..1000).any(|_| !round(self));
+        assert!(ends, "the replicas exchange messages without end");
     }
 
     /// Elects `id` with the votes of `voters`. The voters' clocks are first advanced by an election
     /// timeout, so that leader stickiness no longer applies.
-    pub fn elect(&mut self, id: u64, voters: &[u64]) {
+    pub(crate) fn elect(&mut self, id: u64, voters: &[u64]) {
         let is_vote =
             |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));
         let is_asked = |id| voters.contains(&id);

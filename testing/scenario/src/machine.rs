@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, MemberId, Message,
-    Now, Outputs, Raft, Restored, SnapshotMeta, Write,
+    Config, Entry, EntryKind, Follower, HardState, Input, LeaderQuery, LogId, MemberId, Membership,
+    Message, Now, Outputs, Raft, Restored, SnapshotMeta, State, Write,
 };
 
 /// The durable state.
@@ -74,6 +74,12 @@ impl Disk {
     fn memberships(&self) -> Vec<Entry> {
         let is_one = |entry: &&Entry| entry.kind == EntryKind::Membership;
         self.entries.iter().filter(is_one).cloned().collect()
+    }
+
+    /// Returns the latest membership in the log or the snapshot.
+    pub fn membership(&self) -> Membership {
+        let in_log = self.entries.iter().rev().find_map(Entry::membership);
+        in_log.unwrap_or_else(|| self.base.membership.clone())
     }
 
     /// Returns whether the disk has this entry or a snapshot that covers it.
@@ -180,6 +186,10 @@ impl Machine {
 
     pub fn raft(&self) -> &Raft {
         self.raft.as_ref().expect("replica should be running")
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.raft.as_ref().map(Raft::state) == Some(State::Leader)
     }
 
     pub fn step(&mut self, input: Input) {

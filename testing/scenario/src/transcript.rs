@@ -3,11 +3,11 @@
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 use littleraft_core::{
     Campaign, Entry, EntryKind, LogId, MemberId, Membership, Message, RaftEvent, Rejection, Role,
-    State, VoteRejection, Write,
+    State, StepDown, VoteRejection, Write,
 };
 
-use super::parse::first_directory;
-use super::world::Rounds;
+use crate::parse::first_directory;
+use crate::world::Rounds;
 
 /// Formats positions as `3@1-5@1,6@2`, merging consecutive positions of the same term.
 pub fn positions(positions: impl Iterator<Item = LogId>) -> String {
@@ -217,8 +217,21 @@ pub fn event(event: &RaftEvent) -> String {
             VoteRejection::HasLeader(Some(leader)) => {
                 format!("rejects {candidate}: leader {leader} is alive")
             }
+            VoteRejection::StaleLog(last) => {
+                format!("rejects {candidate}: a log that ends at {last} is not up-to-date")
+            }
+            VoteRejection::StaleTerm => format!("rejects {candidate}: its term is stale"),
+            VoteRejection::Voted(other) => {
+                format!("rejects {candidate}: already voted for {other}")
+            }
             other => format!("rejects {candidate}: {other:?}"),
         },
+        RaftEvent::SteppedDown(StepDown::HigherTerm(other)) => {
+            format!("steps down: {other} has a higher term")
+        }
+        RaftEvent::SteppedDown(StepDown::NoContact) => {
+            "steps down: no replies from a majority".into()
+        }
         RaftEvent::SteppedDown(reason) => format!("steps down: {reason:?}"),
         RaftEvent::Removed => "is removed".into(),
         RaftEvent::Replaced => "is replaced".into(),

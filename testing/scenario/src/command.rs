@@ -5,10 +5,11 @@
 //! Setup
 //! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
 //!     [message=..] [cache=..] [uncommitted=..] [apply=..] [lease=10s] [restarted=yes]
-//!     [witnesses=3,5] [new=yes] [imported=5@1]
+//!     [witnesses=3,5] [new=yes] [imported=5@1] [sync=auto]
 //!                            starts a cluster; with `leader`, the log's last entry is the
 //!                            leader's no-op; a `new` cluster has never had a leader, and its first
-//!                            member may have `imported` a state
+//!                            member may have `imported` a state; with `sync=auto`, the writes
+//!                            to disks that are not stalled complete after each command
 //! state 2 [term=..] [log=..] [committed=..] [vote=..]
 //!                            restarts 2 with this state
 //! elect 1 [by 2 3]           elects 1, delivering its vote requests only to these voters
@@ -39,13 +40,15 @@
 //! deliver 1->2 [first|last|urgent] [term=..] [process=..] ...
 //!                            delivers pending messages, optionally with altered fields
 //! deliver 1->2 3 [kept]      delivers the third pending message; `kept` leaves a copy
-//! drop 1->2 [first|last]     drops pending messages
+//! deliver all [until idle]   delivers the pending messages on all links, once or repeatedly
+//! drop 1->2 [first|last|3]   drops pending messages
 //! duplicate 1->2             duplicates the pending messages
 //! reverse 1->2               reverses their order
 //! keep 1->2 as late          saves copies of them, which `replay late` delivers
-//! cut 1->2 | cut 1           drops all pending and future messages on a link, or of a replica
+//! cut 1->2 | cut 1-2 | cut 1 drops all pending and future messages in one direction, in both,
+//!                            or of a replica
 //! cut 1->2 bulk              drops only AppendEntries and forwarded proposals
-//! heal                       restores all links
+//! heal [1->2|1-2|1]          restores these links, or all
 //! unreachable 1 2            reports to 1 that messages to 2 may have been lost
 //! peers 2 10ms               reports the round trip from 2 to a quorum without the leader
 //! crashed 1 2                reports to 1 that 2 has probably crashed
@@ -65,6 +68,9 @@
 //! Time and output
 //! advance 1|all 400ms        advances the clock, waking the replica at its deadlines
 //! due 1                      advances the clock to the next deadline and wakes the replica
+//! timeout 1                  fires the election timer, after an election timeout has passed for
+//!                            all replicas except leaders
+//! heartbeat 1                advances the clock of leader 1 until it sends its next heartbeats
 //! pause 1 400ms | wake 1     advances the clock without waking the replica, or wakes it
 //! run 2s                     runs the cluster, omitting messages and writes from the transcript
 //! settle                     like `run`, but until the cluster is idle and without passing time
@@ -81,12 +87,22 @@ use littleraft_core::{
     Change, Input, LogId, MemberId, Message, Proposal, ReplicaId, State, Timing,
 };
 
-use super::parse::{Words, altered, change, number, time};
-use super::transcript;
-use super::world::{Verbosity, World};
+use crate::parse::{Words, altered, change, number, time};
+use crate::transcript;
+use crate::world::{Verbosity, World};
 
 impl World {
+    /// Runs one command. `command.rs` lists them.
+    ///
+    /// # Panics
+    ///
+    /// If the command is invalid, or if an assertion of the core fails.
     pub fn run_command(&mut self, line: &str) {
+        self.execute(line);
+        self.sync_if_automatic();
+    }
+
+    fn execute(&mut self, line: &str) {
         let words = Words::of(line);
         let id = |place| words.id(place);
         match words.word(0) {
@@ -96,6 +112,7 @@ impl World {
             "propose" => self.propose(&words, line),
             "read" => {
                 let ticket = self.ticket(words.word(2));
+                self.begin_read(ticket);
                 self.step(id(1), Input::Read(ticket));
             }
             "ask" => {
@@ -156,6 +173,8 @@ impl World {
                 let index = index.expect("an apply report should be pending");
                 self.step(id(1), Input::Applied(index));
             }
+            "deliver" if line == "deliver all" => drop(self.deliver_pending()),
+            "deliver" if line == "deliver all until idle" => self.until_idle(Self::deliver_pending),
             "deliver" => {
                 for message in self.take(&words) {
                     self.deliver(words.link().1, altered(message, &words));
@@ -194,6 +213,12 @@ impl World {
             "hang" => self.machine(id(1)).is_disk_hung = true,
             "unhang" => self.machine(id(1)).is_disk_hung = false,
             "cut" => self.cut(&words),
+            "heal" if words.words.len() > 1 => {
+                for link in self.named_links(&words) {
+                    self.cut.remove(&link);
+                    self.cut_bulk.remove(&link);
+                }
+            }
             "heal" => {
                 self.cut.clear();
                 self.cut_bulk.clear();
@@ -204,6 +229,8 @@ impl World {
                 machine.clock = machine.clock.max(machine.raft().deadline().unwrap());
                 self.step(id(1), Input::Wake);
             }
+            "timeout" => self.time_out(id(1)),
+            "heartbeat" => self.wake_until_it_sends(id(1), true),
             "pause" => self.machine(id(1)).clock += time(words.word(2)).as_nanos() as u64,
             "wake" => self.step(id(1), Input::Wake),
             "run" => self.run(time(words.word(1))),
@@ -238,7 +265,7 @@ impl World {
         }
     }
 
-    pub(super) fn with_verbosity(&mut self, verbosity: Verbosity, act: impl FnOnce(&mut Self)) {
+    pub(crate) fn with_verbosity(&mut self, verbosity: Verbosity, act: impl FnOnce(&mut Self)) {
         let before = self.verbosity;
         if before == Verbosity::All {
             self.verbosity = verbosity;
@@ -354,13 +381,9 @@ impl World {
             Some(nth) => {
                 let place = number(nth) as usize - 1;
                 if words.words.get(3) == Some(&"kept") {
-                    return vec![waiting[place].clone()];
+                    return Vec::from_iter(waiting.get(place).cloned());
                 }
-                vec![
-                    waiting
-                        .remove(place)
-                        .expect("the link should have that many pending messages"),
-                ]
+                Vec::from_iter(waiting.remove(place))
             }
             None => std::mem::take(waiting).into(),
         }
@@ -371,18 +394,53 @@ impl World {
             self.cut_bulk.insert(words.link());
             return;
         }
-        let links: Vec<(u64, u64)> = if words.word(1).contains("->") {
-            vec![words.link()]
-        } else {
-            let id = words.id(1);
-            let others = self.machines.keys().filter(|other| **other != id);
-            others
-                .flat_map(|&other| [(id, other), (other, id)])
-                .collect()
-        };
-        for link in links {
+        for link in self.named_links(words) {
             self.cut.insert(link);
             self.links.remove(&link);
+        }
+    }
+
+    /// Returns the links that `1->2`, `1-2` or `1` stands for.
+    fn named_links(&self, words: &Words<'_>) -> Vec<(u64, u64)> {
+        if words.word(1).contains("->") {
+            return vec![words.link()];
+        }
+        let (id, others): (u64, Vec<u64>) = match words.word(1).split_once('-') {
+            Some((id, other)) => (number(id), vec![number(other)]),
+            None => (words.id(1), self.machines.keys().copied().collect()),
+        };
+        let others = others.into_iter().filter(|other| *other != id);
+        others
+            .flat_map(|other| [(id, other), (other, id)])
+            .collect()
+    }
+
+    /// The other clocks advance so that leader stickiness no longer applies. Those of leaders do
+    /// not, so that a partitioned leader does not step down yet.
+    fn time_out(&mut self, id: u64) {
+        for machine in self.machines.values_mut() {
+            if !machine.is_leader() {
+                machine.clock += machine.config.timing.election.as_nanos() as u64;
+            }
+        }
+        self.wake_until_it_sends(id, false);
+    }
+
+    /// Fires the timers of a running replica until it sends a message, as long as it `is_leader` or
+    /// not. One timer may not suffice, because a leader skips heartbeats after it has sent entries.
+    fn wake_until_it_sends(&mut self, id: u64, is_leader: bool) {
+        let sent = self.sent;
+        for _ in 0..3 {
+            let machine = self.machine(id);
+            let deadline = machine.raft.as_ref().and_then(|raft| raft.deadline());
+            let Some(deadline) = deadline.filter(|_| machine.is_leader() == is_leader) else {
+                return;
+            };
+            machine.clock = machine.clock.max(deadline);
+            self.step(id, Input::Wake);
+            if self.sent > sent {
+                return;
+            }
         }
     }
 

@@ -7,13 +7,14 @@ use littleraft_core::{
     SnapshotMeta,
 };
 
-use super::machine::{Disk, Machine};
-use super::parse::{Words, first_directory, log, number, position, time};
-use super::world::{Verbosity, World};
+use crate::machine::{Disk, Machine};
+use crate::parse::{Words, first_directory, log, number, position, time};
+use crate::world::{Verbosity, World};
 
 impl World {
-    pub(super) fn group(&mut self, words: &Words<'_>) {
+    pub(crate) fn group(&mut self, words: &Words<'_>) {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
+        self.syncs_automatically = words.option("sync") == Some("auto");
         let witnesses = words.option("witnesses").unwrap_or_default();
         let is_witness = |id: u64| {
             witnesses
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    pub(super) fn set_state(&mut self, words: &Words<'_>) {
+    pub(crate) fn set_state(&mut self, words: &Words<'_>) {
         let machine = self.machine(words.id(1));
         let mut disk = machine.disk.clone();
         set_disk(&mut disk, words);
@@ -114,7 +115,7 @@ impl World {
     }
 
     /// Starts a host with an empty data directory, which waits until the cluster lists it.
-    pub(super) fn join(&mut self, words: &Words<'_>) {
+    pub(crate) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
         let any = self
             .machines
@@ -138,7 +139,7 @@ impl World {
 
     /// Starts the joining hosts that can reach `id` and that its committed membership lists. This
     /// stands for the join requests, which the node handles.
-    pub(super) fn accept_joiners(&mut self, id: u64) {
+    pub(crate) fn accept_joiners(&mut self, id: u64) {
         let is_connected =
             |other| !self.cut.contains(&(id, other)) && !self.cut.contains(&(other, id));
         let joiners = self.machines.iter();
