@@ -33,12 +33,12 @@ export function Ring({ frame, still }) {
 }
 
 /** Computes the layout, including each replica's position by ID. */
-export function placesIn(width, replicas) {
+export function placesIn(width, replicas, fixedHeight) {
   const wide = width >= WIDE;
   const radius = wide ? 32 : 23;
   const label = 48;
   const many = replicas.length > 5;
-  const height = wide ? (many ? 480 : 400) : (many ? 430 : 310);
+  const height = fixedHeight ?? (wide ? (many ? 480 : 400) : (many ? 430 : 310));
   const [across, top] = [Math.min(width / 2 - (wide ? 90 : 48), 260), radius + label];
   const letters = wide ? 20 : 12;
   const names = shortNames(replicas.map(({ name }) => name), letters);

@@ -230,7 +230,7 @@ impl World {
                 self.step(id(1), Input::Wake);
             }
             "timeout" => self.time_out(id(1)),
-            "heartbeat" => self.wake_until_it_sends(id(1), true),
+            "heartbeat" => self.heartbeat(id(1)),
             "pause" => self.machine(id(1)).clock += time(words.word(2)).as_nanos() as u64,
             "wake" => self.step(id(1), Input::Wake),
             "run" => self.run(time(words.word(1))),
@@ -423,25 +423,28 @@ impl World {
                 machine.clock += machine.config.timing.election.as_nanos() as u64;
             }
         }
-        self.wake_until_it_sends(id, false);
+        let machine = self.machine(id);
+        if let (Some(raft), false) = (&machine.raft, machine.is_leader()) {
+            // The randomized timer of a learner runs for up to three election timeouts.
+            let longest = 3 * raft.election_timeout().as_nanos() as u64;
+            self.wake_after(id, longest);
+        }
     }
 
-    /// Fires the timers of a running replica until it sends a message, as long as it `is_leader` or
-    /// not. One timer may not suffice, because a leader skips heartbeats after it has sent entries.
-    fn wake_until_it_sends(&mut self, id: u64, is_leader: bool) {
-        let sent = self.sent;
-        for _ in 0..3 {
-            let machine = self.machine(id);
-            let deadline = machine.raft.as_ref().and_then(|raft| raft.deadline());
-            let Some(deadline) = deadline.filter(|_| machine.is_leader() == is_leader) else {
-                return;
-            };
-            machine.clock = machine.clock.max(deadline);
-            self.step(id, Input::Wake);
-            if self.sent > sent {
-                return;
-            }
+    fn heartbeat(&mut self, id: u64) {
+        let machine = self.machine(id);
+        if machine.is_leader() {
+            // The next deadline may be too early, because recent entries postpone a heartbeat.
+            let interval = machine.config.timing.heartbeat.as_nanos() as u64;
+            self.wake_after(id, interval);
         }
+    }
+
+    /// Wakes a replica at its next deadline, but no sooner than in `nanos`.
+    fn wake_after(&mut self, id: u64, nanos: u64) {
+        let machine = self.machine(id);
+        machine.clock = (machine.clock + nanos).max(machine.raft().deadline().unwrap_or(0));
+        self.step(id, Input::Wake);
     }
 
     fn advance(&mut self, words: &Words<'_>) {

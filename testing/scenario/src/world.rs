@@ -58,8 +58,6 @@ pub struct World {
     pub(crate) tickets: Vec<String>,
     /// Whether pending writes complete after each command.
     pub(crate) syncs_automatically: bool,
-    /// The number of messages that have been sent, including lost ones.
-    pub(crate) sent: u64,
     pub(crate) rounds: Rounds,
     transcript: Vec<String>,
     violations: Vec<Violation>,
@@ -286,7 +284,6 @@ impl World {
     }
 
     fn send(&mut self, message: Message) {
-        self.sent += 1;
         let link = (message.from.replica.0, message.to.replica.0);
         let said = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);

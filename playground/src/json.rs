@@ -1,0 +1,72 @@
+//! Converts the state of the cluster to JSON. A replica has the fields of the dashboard's replicas,
+//! so that the dashboard's components can draw it.
+
+use littleraft_core::State;
+use littleraft_scenario::{EntryView, MessageView, ReplicaView, Violation, World};
+use serde_json::{Value, json};
+
+/// Describes the cluster after a run whose commands have produced the `transcripts`.
+pub fn response(world: &mut World, transcripts: Vec<Vec<String>>) -> Value {
+    json!({
+        "replicas": Vec::from_iter(world.replicas().iter().map(replica)),
+        "messages": Vec::from_iter(world.messages().iter().map(message)),
+        "cut": world.cut_links(),
+        "violations": Vec::from_iter(world.violations().iter().map(violation)),
+        "transcripts": transcripts,
+    })
+}
+
+fn replica(replica: &ReplicaView) -> Value {
+    json!({
+        "id": replica.id,
+        "name": replica.id.to_string(),
+        "condition": if replica.state.is_some() { "runs" } else { "down" },
+        "state": replica.state.map(state),
+        "part": if replica.is_voter { "voter" } else { "learner" },
+        "term": replica.term,
+        "vote": replica.vote,
+        "isDiskHung": replica.is_disk_hung,
+        "snapshot": replica.snapshot,
+        "entries": Vec::from_iter(replica.entries.iter().map(entry)),
+        "log": {
+            "written": replica.snapshot + replica.entries.len() as u64,
+            "flushed": replica.durable,
+            "committed": replica.committed,
+            "applied": replica.applied,
+        },
+    })
+}
+
+fn state(state: State) -> &'static str {
+    match state {
+        State::Follower => "follower",
+        State::PreCandidate => "pre-candidate",
+        State::Candidate => "candidate",
+        State::Leader => "leader",
+    }
+}
+
+fn entry(entry: &EntryView) -> Value {
+    json!({
+        "index": entry.position.index,
+        "term": entry.position.term,
+        "content": entry.content,
+    })
+}
+
+fn message(message: &MessageView) -> Value {
+    json!({
+        "from": message.from,
+        "to": message.to,
+        "number": message.number,
+        "text": message.text,
+    })
+}
+
+fn violation(violation: &Violation) -> Value {
+    json!({
+        "property": violation.property.to_string(),
+        "isGuarantee": violation.property.is_guarantee(),
+        "evidence": violation.evidence,
+    })
+}

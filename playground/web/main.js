@@ -1,0 +1,60 @@
+// The entry point: loads the core, keeps the session and the URL in sync, and lays out the page.
+
+import { html, render } from './dashboard/preact.js';
+import { Actions } from './actions.js';
+import { Core } from './core.js';
+import { Diagram } from './diagram.js';
+import { categories } from './exercises/index.js';
+import { Guide } from './guide.js';
+import { Links, Messages } from './network.js';
+import { Replicas } from './replicas.js';
+import { Session } from './session.js';
+import { Scenario, Transcript } from './transcript.js';
+
+const root = document.getElementById('page');
+
+function show(session) {
+  const change = update => {
+    update(session);
+    show(session);
+    // Browsers limit the rate of this call, and then throw. The next change corrects the URL.
+    try { history.replaceState(null, '', session.fragment); } catch { /* See above. */ }
+  };
+  document.title = `${session.exercise.title} – Little Raft playground`;
+  render(html`<${Actions.Provider} value=${{ session, change }}><${Page} session=${session} /><//>`, root);
+}
+
+function Page({ session: { exercise, cluster } }) {
+  return html`
+    <header class="top">
+      <span class="brand"><img src="dashboard/icon.svg" alt="" width="22" height="22" />Little Raft playground</span>
+      <span class="mode">The production Raft core, running in your browser</span>
+      <select aria-label="Exercise" onChange=${event => { location.hash = event.target.value; }}>
+        ${Object.entries(categories).map(([label, exercises]) => html`
+          <optgroup label=${label}>
+            ${exercises.map(({ name, title }) => html`<option value=${name} selected=${name === exercise.name}>${title}</option>`)}
+          </optgroup>`)}
+      </select>
+    </header>
+    <main key=${exercise.name}>
+      <${Guide} />
+      <div class="column">
+        <section class="panel network"><${Diagram} /><${Messages} messages=${cluster.messages} /><${Links} cluster=${cluster} /></section>
+      </div>
+      <div class="column">
+        <${Replicas} cluster=${cluster} />
+        <${Transcript} />
+        <${Scenario} />
+      </div>
+    </main>`;
+}
+
+try {
+  const response = await fetch('core.wasm');
+  const core = new Core(await WebAssembly.compile(await response.arrayBuffer()));
+  const open = () => show(new Session(core, location.hash));
+  addEventListener('hashchange', open);
+  open();
+} catch (error) {
+  render(html`<main><p class="failed" role="alert">The playground cannot start: ${error.message}</p></main>`, root);
+}

@@ -1,0 +1,76 @@
+// Runs the exercises on the WebAssembly module, without a browser.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { Core } from '../../../playground/web/core.js';
+import { exercises } from '../../../playground/web/exercises/index.js';
+import { Session } from '../../../playground/web/session.js';
+
+const read = path => readFileSync(new URL(`../../../${path}`, import.meta.url));
+const core = new Core(new WebAssembly.Module(read('target/playground/core.wasm')));
+
+/** Returns a session after the exercise's script. */
+function play(fragment) {
+  const session = new Session(core, fragment);
+  for (const { command } of session.script) {
+    session.perform(command);
+    assert.equal(session.failure, null);
+  }
+  return session;
+}
+
+const logs = ({ cluster }) => cluster.replicas.map(({ entries }) => entries.map(({ content }) => content).join(' '));
+const leaders = ({ cluster }) => cluster.replicas.filter(({ state }) => state === 'leader').map(({ id }) => id);
+
+for (const { name, goal } of exercises.filter(({ mutant }) => mutant)) {
+  test(`${name} violates nothing with its rule on`, () => assert.deepEqual(play(`#${name}&rule`).cluster.violations, []));
+  if (!goal) continue;
+  test(`${name} is solved by the last step of its solution, and not before`, () => {
+    const session = play(`#${name}`);
+    assert.ok(session.violation);
+    session.seek(session.steps.length - 1);
+    assert.equal(session.violation, undefined);
+  });
+}
+
+test('the examples end as their conclusions say', () => {
+  assert.deepEqual(logs(play('#log-repair')), Array(3).fill('no-op no-op x=3 no-op'));
+  assert.deepEqual(play('#snapshot').cluster.replicas.map(({ snapshot, log }) => [snapshot, log.written]), [[3, 4], [0, 4], [3, 4]]);
+  assert.equal(logs(play('#joint-consensus'))[3], 'no-op config no-op joint config');
+  assert.equal(play('#membership-bug').violation.property, 'Leader Completeness');
+  assert.deepEqual([leaders(play('#pre-vote')), leaders(play('#pre-vote&rule'))], [[], [1]]);
+});
+
+test('the tour links to every challenge and example, and to no unknown exercise', () => {
+  const chapters = String(read('docs/SUMMARY.md')).match(/tutorials\/tour\/[\w-]+\.md/g);
+  const text = chapters.map(chapter => read(`docs/${chapter}`)).join('');
+  const linked = new Set([...text.matchAll(/localhost:8740\/#([\w-]+)/g)].map(([, name]) => name));
+  assert.deepEqual(linked, new Set(exercises.map(({ name }) => name).filter(name => name !== 'sandbox-5')));
+});
+
+test('an invalid step in the URL is discarded with the steps after it', () => {
+  const session = new Session(core, '#sandbox&steps=timeout+1,explode,crash+1');
+  assert.deepEqual(session.steps, ['timeout 1']);
+  assert.match(session.failure.panic, /unknown command "explode"/);
+});
+
+test('random buttons violate nothing in the sandbox', () => {
+  let seed = 1;
+  const pick = items => items[Math.floor((seed = (seed * 48271) % 2147483647) / 7) % items.length];
+  let committed = 0;
+  for (let run = 0; run < 20; run += 1) {
+    const session = new Session(core, pick(['#sandbox', '#sandbox-5']));
+    for (let step = 0; step < 60; step += 1) {
+      const { id, state, isDiskHung } = pick(session.cluster.replicas);
+      const { from, to, number } = pick(session.cluster.messages) ?? { from: 1, to: 2, number: 1 };
+      const [message, timer] = [`${from}->${to} ${number}`, `${state === 'leader' ? 'heartbeat' : 'timeout'} ${id}`];
+      const fault = pick([`cut ${id}`, 'heal', `crash ${id}`, `${isDiskHung ? 'unhang' : 'hang'} ${id}`]);
+      const own = state ? [timer, timer, `propose ${id} "x=${step}"`, `read ${id} r${step}`, fault] : [`restart ${id}`];
+      session.perform(pick([...own, `deliver ${message}`, `deliver ${message} kept`, `drop ${message}`, 'deliver all', 'deliver all until idle']));
+      assert.deepEqual([session.failure, session.cluster.violations], [null, []], session.fragment);
+    }
+    committed += Math.max(...session.cluster.replicas.map(({ log }) => log.committed));
+  }
+  assert.ok(committed > 20, `only ${committed} entries were committed`);
+});
