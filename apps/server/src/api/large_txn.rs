@@ -26,7 +26,8 @@ pub const PATH: &str = "/etcdserverpb.KV/Txn";
 /// one field and an operation counts as two.
 const FIELDS_MAX: usize = 2000;
 /// How long a large transaction may occupy its thread. The limit is needed because a client that
-/// does not read its responses can block the transaction.
+/// does not read its responses can block the transaction. Like the request timeout, it grows with a
+/// very long election timeout, so that a slow cluster can still run large transactions.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
@@ -48,11 +49,12 @@ impl Api {
         if !is_large {
             return Ok(answer.await);
         }
+        let timeout = TURN_TIMEOUT.max(2 * self.node.status().timing.election);
         let (_caller, has_left) = oneshot::channel::<()>();
-        let answer = async {
+        let answer = async move {
             tokio::select! {
                 answer = answer => Ok(answer),
-                _ = tokio::time::timeout(TURN_TIMEOUT, has_left) => Err(timed_out()),
+                _ = tokio::time::timeout(timeout, has_left) => Err(timed_out()),
             }
         };
         let answer = || Handle::current().block_on(answer);

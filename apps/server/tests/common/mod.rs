@@ -117,9 +117,10 @@ impl Server {
 
     /// Starts a server whose request timeout is long enough for expensive requests on a busy host.
     /// The request timeout is derived from the election timeout, which does not delay the election
-    /// of a single member.
+    /// of a single member. It is about 300 s, because the heaviest tests need 15 s of CPU time and
+    /// may get only a twentieth of a core.
     pub fn ours_with_long_timeout(flags: &[&str]) -> Self {
-        Self::ours_with(&[&["--election-timeout", "20000"], flags].concat())
+        Self::ours_with(&[&["--election-timeout", "150000"], flags].concat())
     }
 
     pub fn ours_with(flags: &[&str]) -> Self {
