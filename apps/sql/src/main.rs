@@ -11,6 +11,9 @@ mod service;
 mod state;
 mod statements;
 mod sync;
+#[cfg(test)]
+#[path = "../../common/tests/common/wait.rs"]
+mod wait;
 
 use std::error::Error;
 use std::path::PathBuf;

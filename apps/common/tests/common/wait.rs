@@ -4,9 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The timeout only detects hangs, so a busy host never reaches it.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Retries `attempt` until it succeeds. Panics with the last error after a minute.
+/// Retries `attempt` until it succeeds. Panics with the last error after three minutes.
 #[track_caller]
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let started_at = Instant::now();

@@ -38,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff between attempts.
 const BACKOFF: Duration = Duration::from_millis(20);
 /// The time in which a former leader must respond for its statements to be repeated.
-const SURVIVAL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SURVIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a leader that is shutting down keeps its role for the sake of running requests.
 const STEP_DOWN_DELAY: Duration = Duration::from_secs(1);
 

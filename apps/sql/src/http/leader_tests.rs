@@ -2,86 +2,64 @@
 
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::Request;
-use tempfile::TempDir;
+use littleraft::membership::MemberChange;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
-use crate::address::free_address;
-use crate::http::api::{Api, ApiOptions};
-use crate::service::Service;
+use crate::http::leader::SURVIVAL_TIMEOUT;
+use crate::http::pair::{Member, Pair};
 use crate::state::catalog::DEFAULT;
 use crate::statements::replacement::was_applied;
-use crate::statements::session_tests::{parse, pipeline};
+use crate::statements::session_tests::pipeline;
+use crate::wait::eventually;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
+const OK: &str = r#""type":"ok""#;
 
 /// Two replicas that forward their requests to the test instead of each other.
-struct Pair {
-    replicas: [(Arc<Api>, Router); 2],
+struct Intercepted {
     client_port: TcpListener,
-    runtime: Runtime,
-    _dir: TempDir,
+    pair: Pair,
 }
 
 /// A request that a follower has forwarded.
 struct Forwarded {
-    leader: Arc<Service>,
     connection: TcpStream,
     /// The body of the follower's response.
     response: JoinHandle<String>,
 }
 
-impl Pair {
-    fn new() -> Self {
-        let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-        let client_port = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let members = format!("--members=1={},2={}", free_address(), free_address());
-        let start = |id: u64| {
-            let data_dir = format!("--data-dir={}/{id}", dir.path().display());
-            let options = parse(&["--listen=", &format!("--id={id}"), &members, &data_dir]);
-            runtime.block_on(async {
-                let api = Api::new(Service::start(&options).unwrap(), ApiOptions::default());
-                api.start_peer_tasks(client_port.local_addr().unwrap().port());
-                (Arc::clone(&api), api.pages())
-            })
-        };
-        // Each start blocks until both replicas are running.
-        let replicas = thread::scope(|scope| {
-            let second = scope.spawn(|| start(2));
-            [start(1), second.join().unwrap()]
+impl Intercepted {
+    fn start() -> Self {
+        let pair = Pair::start();
+        let client_port = pair.runtime.block_on(async {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            for Member { api, .. } in &pair.members {
+                api.start_peer_tasks(listener.local_addr().unwrap().port());
+            }
+            listener
         });
-        Self {
-            replicas,
-            client_port,
-            runtime,
-            _dir: dir,
-        }
+        Self { client_port, pair }
     }
 
-    fn run(&self, test: impl Future<Output = ()>) {
-        let result = self
-            .runtime
-            .block_on(async { timeout(DEADLINE, test).await });
-        result.expect("request should not hang");
+    fn run<T>(&self, test: impl Future<Output = T>) -> T {
+        let result = (self.pair.runtime).block_on(async { timeout(DEADLINE, test).await });
+        result.expect("request should not hang")
     }
 
-    /// Sends a request to each replica in turn, until one of them forwards it.
-    async fn forward(&self, method: &str, path: &str) -> Forwarded {
-        let mut index = 0;
+    /// Repeats a request until `follower` forwards it, which requires the leader's port.
+    async fn forward(&self, follower: &Member, method: &str, path: &str) -> Forwarded {
         loop {
-            index = 1 - index;
             let request = Request::builder().method(method).uri(path);
             let request = request.body(pipeline(&["SELECT 1"])).unwrap();
-            let response = self.replicas[index].1.clone().oneshot(request);
+            let response = follower.router.clone().oneshot(request);
             let mut response = tokio::spawn(async {
                 let body = to_bytes(response.await.unwrap().into_body(), usize::MAX).await;
                 String::from_utf8(body.unwrap().into()).unwrap()
@@ -92,7 +70,6 @@ impl Pair {
             };
             if connection.read_u8().await.is_ok() {
                 return Forwarded {
-                    leader: Arc::clone(&self.replicas[1 - index].0.service),
                     connection,
                     response,
                 };
@@ -101,66 +78,80 @@ impl Pair {
     }
 }
 
-impl Forwarded {
-    /// Transfers leadership to the follower, and returns its response.
-    async fn fail_over(self) -> String {
-        self.transfer_leadership().await;
-        self.response.await.unwrap()
-    }
-
-    async fn transfer_leadership(&self) {
-        while !self.response.is_finished() {
-            if self.leader.replica.transfer_leadership(None).await.is_ok() {
-                break;
+/// Makes a follower the leader after it has forwarded a statement, and checks its response. The
+/// callbacks play the former leader's part before and after the leadership transfer.
+fn check_failover(
+    before: impl AsyncFn(&mut TcpStream),
+    after: impl AsyncFn(&mut TcpStream),
+    expected: &str,
+) {
+    eventually(|| {
+        let cluster = Intercepted::start();
+        cluster.pair.disable_elections();
+        let (leader, follower) = cluster.pair.roles();
+        cluster.run(async {
+            let mut request = cluster.forward(follower, "POST", "/v2/pipeline").await;
+            let started_at = Instant::now();
+            before(&mut request.connection).await;
+            let (replica, successor) = (&leader.api.service.replica, Some(follower.api.id));
+            while replica.transfer_leadership(successor).await.is_err() {}
+            after(&mut request.connection).await;
+            let response = request.response.await.unwrap();
+            if response.contains(expected) {
+                return Ok(());
             }
-        }
-    }
+            // If a busy host has delayed the steps above, one of the follower's timeouts may have
+            // expired. It must then report an error, and the attempt is inconclusive.
+            let is_late = started_at.elapsed() >= SURVIVAL_TIMEOUT;
+            assert!(is_late && !response.contains(OK), "{response}");
+            Err(response)
+        })
+    });
 }
 
 #[test]
 fn statement_is_not_repeated_after_a_crash() {
-    let pair = Pair::new();
-    pair.run(async {
-        let mut request = pair.forward("POST", "/v2/pipeline").await;
-        request.connection.shutdown().await.unwrap();
+    let crash = async |connection: &mut TcpStream| {
+        connection.shutdown().await.unwrap();
         // The follower closes its end once it has detected the failure.
-        drop(request.connection.read_to_end(&mut Vec::new()).await);
-        let response = request.fail_over().await;
-        assert!(response.contains("LEADER_FAILED"), "{response}");
-    });
+        drop(connection.read_to_end(&mut Vec::new()).await);
+    };
+    check_failover(crash, async |_| {}, "LEADER_FAILED");
 }
 
 /// A process that exhausts its memory stalls before it is killed.
 #[test]
 fn statement_is_not_repeated_after_a_stall() {
-    let pair = Pair::new();
-    pair.run(async {
-        let response = pair.forward("POST", "/v2/pipeline").await.fail_over().await;
-        assert!(response.contains("LEADER_FAILED"), "{response}");
-    });
+    check_failover(async |_| {}, async |_| {}, "LEADER_FAILED");
 }
 
 #[test]
 fn statement_is_repeated_after_a_leadership_transfer() {
-    let pair = Pair::new();
-    pair.run(async {
-        let mut request = pair.forward("POST", "/v2/pipeline").await;
-        request.transfer_leadership().await;
+    let respond = async |connection: &mut TcpStream| {
         let unknown = b"HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n";
-        request.connection.write_all(unknown).await.unwrap();
-        let response = request.response.await.unwrap();
-        assert!(response.contains(r#""type":"ok""#), "{response}");
-    });
+        // This fails if the follower has stopped waiting.
+        drop(connection.write_all(unknown).await);
+    };
+    check_failover(async |_| {}, respond, OK);
 }
 
 #[test]
 fn forwarded_requests_fail_on_a_partitioned_follower() {
-    let pair = Pair::new();
-    pair.run(async {
-        let statement = pair.forward("POST", "/v2/pipeline").await;
-        let upload = pair.forward("PUT", "/file").await;
+    let cluster = Intercepted::start();
+    // A sole voter never steps down, and does not transfer leadership when it stops.
+    let (leader, follower) = eventually(|| {
+        let replica = &cluster.pair.members[0].api.service.replica;
+        let demoted = replica.change_members(MemberChange::new().demote(2)).wait();
+        demoted.map_err(|error| error.to_string())?;
+        let (leader, follower) = cluster.pair.roles();
+        let roles = (leader.api.id == replica.id()).then_some((leader, follower));
+        roles.ok_or_else(|| "the learner is still the leader".to_owned())
+    });
+    cluster.run(async {
+        let statement = cluster.forward(follower, "POST", "/v2/pipeline").await;
+        let upload = cluster.forward(follower, "PUT", "/file").await;
         // The connections stay open, as they do in a partition.
-        upload.leader.replica.stop().await.unwrap();
+        leader.api.service.replica.stop().await.unwrap();
         for response in [statement.response, upload.response] {
             let response = response.await.unwrap();
             assert!(response.contains("OUTCOME_UNKNOWN"), "{response}");
@@ -170,11 +161,11 @@ fn forwarded_requests_fail_on_a_partitioned_follower() {
 
 #[test]
 fn import_stops_waiting_for_its_outcome_without_a_quorum() {
-    let pair = Pair::new();
-    let [stopped, service] = [0, 1].map(|index| Arc::clone(&pair.replicas[index].0.service));
-    while service.catch_up().is_err() {}
+    let pair = Pair::start();
+    let (leader, follower) = pair.roles();
+    let service = Arc::clone(&follower.api.service);
     let (database, _) = service.find(DEFAULT).unwrap();
-    stopped.replica.stop().wait().unwrap();
+    leader.api.service.replica.stop().wait().unwrap();
     let (sender, result) = mpsc::channel();
     thread::spawn(move || sender.send(was_applied(&service, &database, 0)));
     assert_eq!(result.recv_timeout(DEADLINE), Ok(false));

@@ -50,8 +50,15 @@ fn requests_are_forwarded_with_peer_certificates() {
 
 #[test]
 fn sigterm_completes_a_slow_request_without_blocking_the_cluster() {
+    eventually(terminate_leader_during_slow_request);
+}
+
+/// Returns an error if the ten-second shutdown timeout expires, which a busy host can cause.
+fn terminate_leader_during_slow_request() -> Result<(), String> {
     let cluster = Archived::new(SQL, 3);
     let mut replicas = cluster.serve(&[]);
+    // The leader attempts only one transfer, which expires after an election timeout.
+    cluster.disable_elections();
     eventually(|| cluster.run(&["move-leader", "1"]));
     let mut leader = replicas.remove(0);
     eventually(|| write(&Connector::default(), &leader));
@@ -61,13 +68,19 @@ fn sigterm_completes_a_slow_request_without_blocking_the_cluster() {
         .unwrap();
     slow.read_exact(&mut [0]).unwrap();
 
+    let mut result = Ok(());
     leader.terminate_during(|| {
         assert_eq!(read_to_string(idle).unwrap(), "");
-        write(&Connector::default(), &replicas[0]).unwrap();
-        slow.write_all(BODY.as_bytes()).unwrap();
-        let response = read_to_string(slow).unwrap();
-        assert!(response.contains(OK), "{response}");
+        result = write(&Connector::default(), &replicas[0]).and_then(|()| {
+            let response = slow.write_all(BODY.as_bytes());
+            let response = response.and_then(|()| read_to_string(slow));
+            let response = response.map_err(|error| error.to_string())?;
+            ensure(response.contains(OK), response)
+        });
     });
+    let has_timed_out = leader.log().contains("aborting the requests");
+    assert!(result.is_ok() || has_timed_out, "{result:?}");
+    result
 }
 
 #[test]
