@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::common::archived::{Archived, eventually};
+use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
@@ -18,20 +19,39 @@ impl Worker {
     fn with_job(replica: &Program) -> Self {
         await_response(replica, "stats", "OK");
         await_response(replica, PUT, "INSERTED 1");
-        let stream = TcpStream::connect(replica.address).unwrap();
-        let timeout = Some(Duration::from_secs(60));
-        stream.set_read_timeout(timeout).unwrap();
-        let mut worker = Self(BufReader::new(stream));
-        worker.send("reserve");
-        assert_eq!(worker.line() + &worker.line(), "RESERVED 1 1\r\nx\r\n");
-        worker
+        Self::reserve(replica)
+    }
+
+    /// Reserves job 1. Reconnects if the request fails during an election, as real workers do.
+    fn reserve(replica: &Program) -> Self {
+        eventually(|| {
+            let stream = TcpStream::connect(replica.address).unwrap();
+            let timeout = Some(Duration::from_secs(60));
+            stream.set_read_timeout(timeout).unwrap();
+            let mut worker = Self(BufReader::new(stream));
+            worker.send("reserve");
+            let response = worker.line() + &worker.line();
+            if response == "INTERNAL_ERROR\r\n" {
+                return Err(response);
+            }
+            assert_eq!(response, "RESERVED 1 1\r\nx\r\n");
+            Ok(worker)
+        })
     }
 
     /// Reserves job 1, and then waits for another job.
     fn waiting(replica: &Program) -> Self {
         let mut worker = Self::with_job(replica);
         worker.send("reserve");
-        await_response(replica, "stats", "current-waiting: 1");
+        eventually(|| {
+            let stats = replica.exchange("stats\r\nquit\r\n");
+            // The job is released if the second request fails during an election.
+            if stats.contains("current-jobs-ready: 1") {
+                worker = Self::reserve(replica);
+                worker.send("reserve");
+            }
+            ensure(stats.contains("current-waiting: 1"), stats)
+        });
         worker
     }
 

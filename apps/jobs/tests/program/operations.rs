@@ -67,10 +67,12 @@ fn leader_and_timing_can_be_changed() {
     let cluster = cluster(2);
     let _replicas = cluster.serve(&PEER);
     eventually(|| admin(&cluster, "status"));
-    admin(&cluster, "timing set --election 3s").unwrap();
-    let rejected = admin(&cluster, "timing set --heartbeat 1s");
-    containing(rejected.unwrap_err(), "five times").unwrap();
-    let timing = admin(&cluster, "timing get").unwrap();
+    eventually(|| admin(&cluster, "timing set --election 3s"));
+    eventually(|| {
+        let rejected = admin(&cluster, "timing set --heartbeat 1s");
+        containing(rejected.unwrap_err(), "five times")
+    });
+    let timing = eventually(|| admin(&cluster, "timing get"));
     assert_eq!(timing, "heartbeat interval: 50ms\nelection timeout: 3s\n");
 
     for id in [1, 2] {
