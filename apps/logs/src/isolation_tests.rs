@@ -7,26 +7,46 @@ use axum::http::Request;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use littleraft::transport::MemoryCluster;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use crate::http::{Client, line};
 use crate::limit_tests::relp;
 
-#[tokio::test]
-async fn isolated_replica_fails_all_waiting_clients() {
+type Tail = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+/// Opens a tail on a replica of a new cluster, and then partitions that replica. Returns `None` if
+/// a busy host has interfered.
+async fn isolate_with_tail() -> Option<(Client, Tail)> {
     let cluster = MemoryCluster::new();
     let [client, _peer] = [1, 2].map(|id| Client::member(&cluster, id, 2, None));
     let body = line("shop", client.service.time(), "x");
     while client.push(&body).await.0 != 204 {}
     let address = client.listen().await;
     let url = format!("ws://{address}/loki/api/v1/tail?query=%7B%7D");
-    let (mut socket, _) = connect_async(url).await.unwrap();
-    assert!(socket.next().await.unwrap().unwrap().is_text());
-    client.texts().await;
-
+    let (mut socket, _) = connect_async(url).await.ok()?;
+    let is_open = socket.next().await?.ok()?.is_text();
     cluster.isolate(1);
+    // Slow replies raise the election timeout, and with it the time until the replica reports its
+    // isolation. That time could then exceed the timeout of a push.
+    let is_prompt = client.service.status().election_timeout <= Duration::from_secs(2);
+    (is_open && is_prompt).then_some((client, socket))
+}
+
+#[tokio::test]
+async fn isolated_replica_fails_all_waiting_clients() {
+    let setup = async {
+        loop {
+            if let Some(isolated) = isolate_with_tail().await {
+                break isolated;
+            }
+        }
+    };
+    let setup = timeout(Duration::from_secs(120), setup).await;
+    let (client, mut socket) = setup.expect("tail should open");
+    let body = line("shop", client.service.time(), "x");
     // Most of these queries wait for a reader thread.
     let queries = [(); 30].map(|()| {
         let request = Request::get("/loki/api/v1/labels").body(Body::empty());

@@ -26,6 +26,14 @@ fn push_until_accepted(logs: &Program, age_days: u64) {
     });
 }
 
+/// Returns the result of a query for all lines.
+fn query(logs: &Program) -> String {
+    eventually(|| match logs.call(QUERY, "") {
+        (200, result) => Ok(result),
+        (_, error) => Err(error),
+    })
+}
+
 #[test]
 fn retention_changes_only_by_command() {
     let cluster = Archived::new(LOGS, 1);
@@ -36,7 +44,7 @@ fn retention_changes_only_by_command() {
     let logs = cluster.serve_one(1, &["--retention-mib=0"]);
     push_until_accepted(&logs, 10);
     push_until_accepted(&logs, 0);
-    assert_eq!(logs.call(QUERY, "").1.matches("age ").count(), 3);
+    assert_eq!(query(&logs).matches("age ").count(), 3);
     eventually(|| ensure(logs.log().contains("little-raft-logs policy"), logs.log()));
 
     let policy = cluster.run(&["policy", "--retention-hours=24"]).unwrap();
@@ -74,11 +82,11 @@ fn expired_lines_can_be_read_from_a_restored_cluster() {
     push_until_accepted(&logs[0], 20);
     let before = cluster.moment();
     cluster.run(&["policy", "--retention-hours=24"]).unwrap();
-    assert!(!logs[0].call(QUERY, "").1.contains("age 20"));
+    assert!(!query(&logs[0]).contains("age 20"));
     drop(logs);
 
     cluster.restore(&before);
     let logs = cluster.start(&[]);
     cluster.run(&["policy", "--retention-hours=9999"]).unwrap();
-    assert!(logs[0].call(QUERY, "").1.contains("age 20"));
+    assert!(query(&logs[0]).contains("age 20"));
 }
