@@ -32,24 +32,25 @@ export function Guide() {
 }
 
 function Status({ session }) {
-  const { exercise, failure, violation, cluster: { violations: [risk] } } = session;
+  const { exercise, failure, violation, isSolved, isRuleOn, cluster: { violations: [risk] } } = session;
   const following = exercises[exercises.indexOf(exercise) + 1];
   const isAtEnd = session.isGuided && session.agreed === session.script.length;
   return html`
     ${failure && html`<p class="result bad">The step <code>${failure.command}</code> was discarded, because the code ${failure.panic}</p>`}
     ${violation && html`
-      <p class="result ${exercise.goal ? 'good' : 'bad'}">
-        <b>${exercise.goal && 'Solved. '}${violation.property} is violated:</b> ${violation.evidence}.
-        ${' '}Switch the rule on to run the same steps with it.
+      <p class="result ${isSolved ? 'good' : 'bad'}">
+        <b>${isSolved && 'Solved. '}${violation.property} is violated:</b> ${violation.evidence}.
+        ${exercise.rule && !isRuleOn && ' Switch the rule on to run the same steps with it.'}
       </p>`}
     ${risk && !violation && html`<p class="result warn"><b>No guarantee is violated yet, but</b> ${risk.evidence}.</p>`}
     <p>${narration(session)}</p>
     ${(violation || isAtEnd) && following && html`<p>Next: <a href="#${following.name}">${following.title}</a></p>`}`;
 }
 
-function narration({ exercise, steps, script, agreed, next, isGuided, isRuleOn, violation }) {
+function narration({ exercise, steps, script, agreed, next, isGuided, isRuleOn, isSolved, violation }) {
   if (isRuleOn && !violation) return 'With the rule on, no guarantee is violated. Compare the transcript with the rule on and off.';
-  if (violation || (isGuided && agreed === script.length)) return agreed === script.length ? exercise.conclusion : '';
+  if (isSolved || (isGuided && agreed === script.length)) return exercise.conclusion;
+  if (violation) return '';
   if (next) return next.text;
   if (isGuided && agreed < steps.length) return 'You have left the script. Explore as long as you like, and then return to it.';
   return 'Nothing happens unless you make it happen. Time out a replica to start an election, and deliver or drop its messages.';

@@ -61,7 +61,7 @@ function Controls({ replica: { id, state, isDiskHung }, isIsolated }) {
 }
 
 const meanings = {
-  'Time out': 'The replica has had no message from a leader for too long, and starts an election. If its term is out of date, the first attempt only updates the term.',
+  'Time out': 'So much time passes without a message from the leader that no follower waits for it any longer, and this replica is the first to start an election. If its term is out of date, the first attempt only updates the term.',
   Heartbeat: 'The leader contacts all followers, reports its commit index, and detects missing entries. It steps down after several heartbeats without replies.',
   'Write, Read': 'A client sends a request to the replica. A follower passes it on to the leader.',
   Crash: 'The replica stops, and loses everything that is not synced to its disk.',

@@ -43,13 +43,17 @@ export class Session {
     return this.isGuided && this.agreed === this.steps.length ? this.script[this.steps.length] : undefined;
   }
 
-  /** The first violation of one of Raft's guarantees, which solves a challenge. */
+  /** The first violation of one of Raft's guarantees. */
   get violation() {
     return this.cluster.violations.find(({ isGuarantee }) => isGuarantee);
   }
 
-  perform(command) {
-    [this.steps, this.undone] = [[...this.steps, command], []];
+  get isSolved() {
+    return Boolean(this.exercise.goal && this.violation) && !this.isRuleOn;
+  }
+
+  perform(...commands) {
+    [this.steps, this.undone] = [[...this.steps, ...commands], []];
     this.#update();
   }
 

@@ -10,6 +10,7 @@ export function Transcript() {
     <li key=${index}>
       <code><b>${index + 1}. ${step}</b></code>
       ${effects[index].map(line => html`<code class=${line.startsWith('VIOLATION') ? 'violation' : ''}>${line}</code>`)}
+      ${effects[index].length === 0 && /^(read|timeout) /.test(step) && html`<code>(no effect yet)</code>`}
     </li>`);
   return html`
     <section class="panel transcript">
@@ -24,7 +25,7 @@ export function Scenario() {
     event.preventDefault();
     // A comma separates the steps in the URL.
     const commands = event.target.command.value.split(',').map(command => command.trim()).filter(Boolean);
-    change(() => commands.forEach(command => session.perform(command)));
+    change(() => session.perform(...commands));
     if (!session.failure) event.target.reset();
   };
   const download = event => { event.currentTarget.href = `data:text/plain;charset=utf-8,${encodeURIComponent(session.toTest())}`; };

@@ -80,7 +80,7 @@ export const challenges = [
     about: 'Here, a replica sends its vote without waiting for its disk.',
     rule: 'A replica syncs its term and its vote to disk before it replies (Raft Figure 2).',
     goal: 'Elect two leaders in the same term.',
-    hint: 'Stall the disk of one replica, let it vote, and crash it. The second candidate must not have heard of the first election.',
+    hint: 'Stall the disk of one replica, let it vote, and crash it. The second candidate must not learn of the first election, so cut the link between the two candidates.',
     mutant: 'p01',
     setup: ['group 1 2 3 sync=auto'],
     script: [

@@ -68,7 +68,7 @@ export const examples = [
     mutant: 'p08',
     setup: [...withLeader('1 2 3'), 'cut 1-3'],
     script: [
-      ['Replica 3 receives no heartbeats, and times out. Replica 2 still receives them.', 'timeout 3', 'heartbeat 1', 'deliver 1->2 1', 'deliver 2->1 1'],
+      ['Replica 3 receives no heartbeats, and times out. That takes a while, but replica 2 receives another heartbeat in the meantime, so its leader is alive.', 'timeout 3', 'heartbeat 1', 'deliver 1->2 1', 'deliver 2->1 1'],
       ['Replica 2 nevertheless votes for replica 3, and the healthy leader is deposed.', IDLE, 'heartbeat 1', IDLE],
       ['Now replica 1 receives no heartbeats. Its log is too old to win, but its higher term deposes the leader.', 'timeout 1', IDLE, 'heartbeat 3', IDLE],
     ],

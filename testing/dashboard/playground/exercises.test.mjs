@@ -42,6 +42,10 @@ test('the examples end as their conclusions say', () => {
   assert.deepEqual([leaders(play('#pre-vote')), leaders(play('#pre-vote&rule'))], [[], [1]]);
 });
 
+test('a read that misses only a no-op is not stale', () => {
+  assert.equal(new Session(core, '#stale-read&steps=cut+1,timeout+2,deliver+all+until+idle,read+1+r1').violation, undefined);
+});
+
 test('the tour links to every challenge and example, and to no unknown exercise', () => {
   const chapters = String(read('docs/SUMMARY.md')).match(/tutorials\/tour\/[\w-]+\.md/g);
   const text = chapters.map(chapter => read(`docs/${chapter}`)).join('');

@@ -90,7 +90,7 @@ test('a solution plays to its end', () => withPlayground('#stale-read', async pa
 }));
 
 test('a challenge can be solved by keyboard at the width of a phone', () => withPlayground('#stale-read', async page => {
-  for (const name of [/^Isolate, replica 1/, /^Time out, replica 2/, /^Deliver from 2 to 3/, /^Deliver until idle/, /^Read, replica 1/]) {
+  for (const name of [/^Isolate, replica 1/, /^Time out, replica 2/, /^Deliver from 2 to 3/, /^Deliver until idle/, /^Write, replica 2/, /^Deliver until idle/, /^Read, replica 1/]) {
     await tabTo(page, name);
     await page.keyboard.press('Enter');
   }

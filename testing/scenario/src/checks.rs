@@ -3,7 +3,7 @@
 use std::fmt;
 
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
-use littleraft_core::{LogId, MemberId, Message, Raft, Role, State};
+use littleraft_core::{EntryKind, LogId, MemberId, Message, Raft, Role, State};
 
 use crate::world::World;
 
@@ -16,7 +16,7 @@ pub enum Property {
     LeaderCompleteness,
     /// A committed entry never changes (Raft Figure 3).
     StateMachineSafety,
-    /// A read reflects all entries that were committed before it started (Raft §8).
+    /// A read reflects all commands that were committed before it started (Raft §8).
     Linearizability,
     /// A replica persists its state before it reports that state (Raft Figure 2).
     Persistence,
@@ -72,6 +72,8 @@ pub(crate) struct Commit {
     position: LogId,
     /// The current term of the first replica that committed the entry.
     committed_in: u64,
+    /// Whether the entry changes the state that a read sees.
+    is_command: bool,
 }
 
 impl World {
@@ -133,9 +135,14 @@ impl World {
             }
             return;
         }
+        let entry = self.machines[&id]
+            .disk_after_writes()
+            .read(index, index)
+            .pop();
         let commit = Commit {
             position,
             committed_in: raft.term(),
+            is_command: entry.is_some_and(|entry| entry.kind == EntryKind::Command),
         };
         self.committed.insert(index, commit);
         // Only leaders commit entries by counting replicas.
@@ -163,8 +170,9 @@ impl World {
 
     /// Records the start of a read.
     pub(crate) fn begin_read(&mut self, ticket: u64) {
-        let committed = self.committed.keys().next_back().copied();
-        self.reads.insert(ticket, committed.unwrap_or(0));
+        let last = self.committed.values().rfind(|commit| commit.is_command);
+        let index = last.map_or(0, |commit| commit.position.index);
+        self.reads.insert(ticket, index);
     }
 
     /// Checks a read that replica `id` serves once it has applied `read_index`.
