@@ -9,6 +9,13 @@ import { exercises } from './exercises/index.js';
 const STEP_MS = 1100;
 const CHARACTER_MS = 35;
 
+const guarantees = {
+  'Election Safety': 'a term has at most one leader',
+  'Leader Completeness': 'a leader has all committed entries',
+  'State Machine Safety': 'a committed entry never changes',
+  Linearizability: 'a read sees all earlier writes',
+};
+
 export function Guide() {
   const { session, change } = useActions();
   const { title, about, rule, goal, hint } = session.exercise;
@@ -39,20 +46,24 @@ function Status({ session }) {
     ${failure && html`<p class="result bad">The step <code>${failure.command}</code> was discarded, because the code ${failure.panic}</p>`}
     ${violation && html`
       <p class="result ${isSolved ? 'good' : 'bad'}">
-        <b>${isSolved && 'Solved. '}${violation.property} is violated:</b> ${violation.evidence}.
+        <b>${isSolved && 'Solved. '}${violation.property} (${guarantees[violation.property]}) is violated:</b> ${violation.evidence}.
         ${exercise.rule && !isRuleOn && ' Switch the rule on to run the same steps with it.'}
       </p>`}
-    ${risk && !violation && html`<p class="result warn"><b>No guarantee is violated yet, but</b> ${risk.evidence}.</p>`}
+    ${risk && !violation && html`<p class="result warn"><b>The missing rule has had an effect:</b> ${risk.evidence}. It takes further faults to do harm.</p>`}
     <p>${narration(session)}</p>
     ${(violation || isAtEnd) && following && html`<p>Next: <a href="#${following.name}">${following.title}</a></p>`}`;
 }
 
-function narration({ exercise, steps, script, agreed, next, isGuided, isRuleOn, isSolved, violation }) {
+function narration({ exercise, cluster, steps, script, agreed, next, isGuided, isRuleOn, isSolved, violation }) {
   if (isRuleOn && !violation) return 'With the rule on, no guarantee is violated. Compare the transcript with the rule on and off.';
   if (isSolved || (isGuided && agreed === script.length)) return exercise.conclusion;
   if (violation) return '';
   if (next) return next.text;
   if (isGuided && agreed < steps.length) return 'You have left the script. Explore as long as you like, and then return to it.';
+  if (steps.length && cluster.transcripts.at(-1).some(line => line.endsWith('its term is stale'))) {
+    return 'A replica was rejected because its term was out of date. The rejection tells it the current term, so you can then time it out again.';
+  }
+  if (steps.length && exercise.goal) return `Not solved yet. Your goal: ${exercise.goal} If you are stuck, undo some steps or read the hint.`;
   return 'Nothing happens unless you make it happen. Time out a replica to start an election, and deliver or drop its messages.';
 }
 

@@ -40,6 +40,13 @@ function Page({ session: { exercise, cluster } }) {
       <${Guide} />
       <div class="column">
         <section class="panel network"><${Diagram} /><${Messages} messages=${cluster.messages} /><${Links} cluster=${cluster} /></section>
+        <section class="panel further" aria-labelledby="further">
+          <h2 id="further">Go further</h2>
+          <p>
+            In the repository, the tour (<code>docs/tutorials/tour/index.md</code>) explains each rule with its code, and in the
+            labs (<code>labs/README.md</code>) you find and fix such bugs yourself.
+          </p>
+        </section>
       </div>
       <div class="column">
         <${Replicas} cluster=${cluster} />

@@ -64,15 +64,15 @@ const meanings = {
   'Time out': 'So much time passes without a message from the leader that no follower waits for it any longer, and this replica is the first to start an election. If its term is out of date, the first attempt only updates the term.',
   Heartbeat: 'The leader contacts all followers, reports its commit index, and detects missing entries. It steps down after several heartbeats without replies.',
   'Write, Read': 'A client sends a request to the replica. A follower passes it on to the leader.',
-  Crash: 'The replica stops, and loses everything that is not synced to its disk.',
-  Isolate: 'Cuts all links of the replica.',
+  Crash: 'The replica stops, and loses everything that is not synced to its disk, which can include its latest commit index. The messages that it has sent stay in flight.',
+  Isolate: 'Cuts all links of the replica, and drops the messages on them.',
   'Stall disk': 'Writes are not synced until you resume the disk. Otherwise, they are synced immediately. A replica with unsynced writes starts no election.',
 };
 
 function Legend({ cluster }) {
   return html`
     <p class="note">
-      Each box is a log entry. <b>3@2</b> is the entry with index 3, created by the leader of term 2. A <b>no-op</b> is the empty entry
+      Each box is a log entry. <b>3@2</b> is the entry with index 3, created by the leader of term 2, and <b>0@0</b> stands for an empty log. A <b>no-op</b> is the empty entry
       with which each leader begins its term. The bar under a log shows how far each entry has progressed.
     </p>
     <${StageLegend} health=${healthOf(cluster)} />

@@ -130,7 +130,7 @@ export const challenges = [
     about: 'This is the hardest case in the Raft paper. Replica 1 created 2@1 as the leader of term 1, and replica 3 created 2@2 as the leader of term 2. Both crashed before they had replicated these entries. Here, a leader commits any entry that is on a majority. Each message carries one entry.',
     rule: 'A leader commits an entry by counting replicas only if the entry is from its own term (Raft §5.4.2).',
     goal: 'Lose a committed entry.',
-    hint: 'A replica with an old term has to time out twice. Elect replica 1 step by step, and let it copy 2@1 to replica 2, but not its new no-op. Which log is then more up-to-date, that of replica 2 or that of replica 3?',
+    hint: 'A replica with an old term has to time out twice. Elect replica 1 step by step, and let it copy 2@1 to replica 2, but not its new no-op: isolate it as soon as its commit index is 2. Which log is then more up-to-date, that of replica 2 or that of replica 3?',
     mutant: 'p22',
     setup: [
       'group 1 2 3 sync=auto message=1', 'timeout 1', IDLE, 'heartbeat 1', IDLE, 'cut 1', 'propose 1 "x=1"', 'crash 1',
