@@ -44,7 +44,9 @@ function useDots(messages, steps) {
     });
     const hasDelivered = steps.length === state.count + 1 && steps.at(-1).startsWith('deliver');
     Object.assign(state, { dots, count: steps.length });
-    return [...dots, ...(hasDelivered ? gone.map(dot => ({ ...dot, hasArrived: true })) : [])];
+    const arrived = hasDelivered ? gone.map(dot => ({ ...dot, hasArrived: true })) : [];
+    // Reordering an element in the document would cancel its transition.
+    return [...dots, ...arrived].sort((a, b) => a.key - b.key);
   }, [messages]);
 }
 

@@ -40,6 +40,11 @@ function Page({ session: { exercise, cluster } }) {
       <${Guide} />
       <div class="column">
         <section class="panel network"><${Diagram} /><${Messages} messages=${cluster.messages} /><${Links} cluster=${cluster} /></section>
+      </div>
+      <div class="column">
+        <${Replicas} cluster=${cluster} />
+        <${Transcript} />
+        <${Scenario} />
         <section class="panel further" aria-labelledby="further">
           <h2 id="further">Go further</h2>
           <p>
@@ -47,11 +52,6 @@ function Page({ session: { exercise, cluster } }) {
             labs (<code>labs/README.md</code>) you find and fix such bugs yourself.
           </p>
         </section>
-      </div>
-      <div class="column">
-        <${Replicas} cluster=${cluster} />
-        <${Transcript} />
-        <${Scenario} />
       </div>
     </main>`;
 }

@@ -95,6 +95,11 @@ test('a challenge can be solved by keyboard at the width of a phone', () => with
     await page.keyboard.press('Enter');
   }
   await status(page).getByText('Solved.').waitFor();
+  const isUncovered = element => {
+    const { x, y, width, height } = element.getBoundingClientRect();
+    return document.elementFromPoint(x + width / 2, y + height / 2) === element;
+  };
+  assert.ok(await page.locator(':focus').evaluate(isUncovered), 'the focused button is out of view');
   await picture(page, 'phone-keyboard');
 }, { viewport: { width: 360, height: 740 } }));
 
