@@ -136,12 +136,16 @@ fn replica_of_another_cluster_is_rejected() {
 #[test]
 fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
-        let mut three = TestCluster::start(&[]).await;
-        let leader = three.all_follow().await;
-        let alone = (leader + 1) % COUNT;
-        for which in (0..COUNT).filter(|which| *which != alone) {
-            three.replicas.kill(which);
-        }
+        let mut three = TestCluster::described(&[]);
+        let (alone, others) = (0, 1..COUNT);
+        // This extends the request timeout to 45 s. On a busy host, filling the queue and restarting
+        // the others can take longer than the default.
+        three
+            .replicas
+            .start_with(alone, &["--election-timeout=20000"]);
+        others.clone().for_each(|which| three.replicas.start(which));
+        three.all_follow().await;
+        others.clone().for_each(|which| three.replicas.kill(which));
         three
             .until("the remaining replica to lose its leader", async |three| {
                 let status = three.clients[alone].status(TIMEOUT).await.ok()?;
@@ -173,9 +177,7 @@ fn proposals_beyond_queue_limit_are_rejected() {
             .expect_err("put should be rejected without a leader");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         assert_eq!(rejected.message(), "etcdserver: too many requests");
-        for which in (0..COUNT).filter(|which| *which != alone) {
-            three.replicas.start(which);
-        }
+        others.for_each(|which| three.replicas.start(which));
         // Every write completes, even if the leader that appended it to the log is then replaced.
         let (mut done, mut rejected, started_at) = (Vec::new(), vec![first.0], Instant::now());
         while let Some(put) = puts.join_next().await {

@@ -61,8 +61,15 @@ impl Replicas {
 
     /// Starts a replica that is not running.
     pub fn start(&mut self, which: usize) {
+        self.start_with(which, &[]);
+    }
+
+    /// Starts a replica with `flags` in addition to those of the cluster.
+    pub fn start_with(&mut self, which: usize, flags: &[&str]) {
         assert_ne!(self.state(which), State::Running, "replica {which}");
-        let mut process = Process::new(PROGRAM, self.args(which), Some(self.log(which)));
+        let mut args = self.args(which);
+        args.extend(flags.iter().map(|&flag| flag.to_owned()));
+        let mut process = Process::new(PROGRAM, args, Some(self.log(which)));
         process.start();
         self.slots[which].process = Some(process);
     }
