@@ -160,6 +160,8 @@ def main():
         files = glob.glob(f"{directory}/state/*.parquet")
         stored = sum(map(os.path.getsize, files))
         print(f"{lines} lines with {size / 1e9:.1f} GB in {seconds:.0f} s; {len(files)} files with {stored / 1e9:.1f} GB")
+        # The replica may have closed this thread's connection, which was idle during the load.
+        own.__dict__.clear()
         counted = sum(int(number) for series in query(ALL)[0] for _, number in series["values"])
         assert counted == lines, f"found {counted} of {lines} lines"
         replica.kill()
