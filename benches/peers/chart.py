@@ -7,7 +7,7 @@ LEFT, TOP, BAR_WIDTH, BAR_HEIGHT = 250, 56, 420, 12
 def draw(libraries, rows):
     """Returns an SVG image. `rows` maps each case to one throughput per library."""
     row_height = BAR_HEIGHT * (len(libraries) + 1)
-    parts = [text(LEFT, 20, "Requests per second, with fsync. Each case has its own scale.")]
+    parts = [text(LEFT, 20, "Writes per second, with fsync. Each case has its own scale.")]
     for column, (name, color) in enumerate(zip(libraries, COLORS)):
         parts += bar(LEFT + 130 * column, 30, BAR_HEIGHT, color, name)
     for row, (name, values) in enumerate(rows.items()):

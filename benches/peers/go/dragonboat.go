@@ -49,13 +49,6 @@ func (r dragonboat) write(command []byte) error {
 	return err
 }
 
-func (r dragonboat) read() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	_, err := r.SyncRead(ctx, shard, nil)
-	return err
-}
-
 func startDragonboat(id int, dir string, addresses []string) replica {
 	members := map[uint64]string{}
 	for index, address := range addresses {
@@ -63,7 +56,7 @@ func startDragonboat(id int, dir string, addresses []string) replica {
 	}
 	expert := config.GetDefaultExpertConfig()
 	expert.LogDB, expert.LogDBFactory = config.GetSmallMemLogDBConfig(), tan.Factory
-	// dragonboat has no default timeouts. It gets our heartbeat and hashicorp's election timeout.
+	// dragonboat has no default timeouts. It gets our heartbeat and hashicorp's default election timeout.
 	host := must(db.NewNodeHost(config.NodeHostConfig{NodeHostDir: dir, RTTMillisecond: 50, RaftAddress: addresses[id-1], Expert: expert}))
 	settings := config.Config{ReplicaID: uint64(id), ShardID: shard, CheckQuorum: true, PreVote: true, ElectionRTT: 20, HeartbeatRTT: 1}
 	must(0, host.StartReplica(members, false, func(_, _ uint64) sm.IStateMachine { return &dragonboatCounter{} }, settings))

@@ -21,12 +21,15 @@ type hashicorp struct{ *raft.Raft }
 
 func (r hashicorp) isLeader() bool             { return r.State() == raft.Leader }
 func (r hashicorp) write(command []byte) error { return r.Apply(command, 0).Error() }
-func (r hashicorp) read() error                { return r.VerifyLeader().Error() }
 
 func startHashicorp(id int, dir string, addresses []string) replica {
 	config := raft.DefaultConfig()
 	config.LocalID, config.LogLevel = raft.ServerID(addresses[id-1]), "ERROR"
 	config.BatchApplyCh, config.MaxAppendEntries = true, 1024
+	// The default lease of 500 ms is shorter than the longest round trip. A lease must not exceed
+	// the other two timeouts.
+	config.LeaderLeaseTimeout = 2 * time.Second
+	config.HeartbeatTimeout, config.ElectionTimeout = config.LeaderLeaseTimeout, config.LeaderLeaseTimeout
 	log := must(wal.Open(dir))
 	transport := must(raft.NewTCPTransport(addresses[id-1], nil, 3, 10*time.Second, os.Stderr))
 	snapshots := raft.NewDiscardSnapshotStore()

@@ -14,7 +14,6 @@ import (
 type replica interface {
 	isLeader() bool
 	write(command []byte) error
-	read() error
 }
 
 func main() {
@@ -26,12 +25,9 @@ func main() {
 		if _, err := fmt.Scan(&clients, &size, &pause, &millis); err != nil {
 			return
 		}
-		request := r.read
-		if size > 0 {
-			command := make([]byte, size)
-			rand.Read(command)
-			request = func() error { return r.write(slices.Clone(command)) }
-		}
+		command := make([]byte, size)
+		rand.Read(command)
+		request := func() error { return r.write(slices.Clone(command)) }
 		latencies := measure(request, clients, time.Duration(pause)*time.Millisecond, time.Duration(millis)*time.Millisecond)
 		slices.Sort(latencies)
 		median := append(latencies, 0)[len(latencies)/2]

@@ -65,15 +65,8 @@ async fn client(
             sleep(pause).await;
         }
         let sent = Instant::now();
-        let is_ok = if command.is_empty() {
-            replica.read(|counter| counter.0).await.is_ok()
-        } else {
-            replica
-                .propose(Bytes::copy_from_slice(&command))
-                .await
-                .is_ok()
-        };
-        if !is_ok {
+        let response = replica.propose(Bytes::copy_from_slice(&command)).await;
+        if response.is_err() {
             sleep(Duration::from_millis(20)).await;
         } else if measured.contains(&Instant::now()) {
             latencies.push(sent.elapsed());
