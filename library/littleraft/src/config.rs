@@ -46,10 +46,10 @@ pub struct Config {
     /// Pending requests fail, and new ones wait until their timeout, after which they fail with
     /// [`Repairing`](crate::error::Unavailable::Repairing).
     ///
-    /// A repair requires a majority of the other members. Without one, the replica keeps its data
-    /// and [waits](crate::status::Repair::waiting) indefinitely. A replica that only fails to read
-    /// old data for another member keeps serving until then. A replica whose state has diverged is
-    /// not repaired, and stops.
+    /// A repair requires the other members to form a majority. Until they do, the replica keeps its
+    /// data and [waits](crate::status::Repair::waiting) indefinitely. A replica that only fails to
+    /// read old data for another member keeps serving until then. A replica whose state has
+    /// diverged is not repaired, and stops.
     ///
     /// Without self-healing, corruption stops the replica. It then also keeps no member file, and
     /// does not record that its state has diverged or that its cluster is a duplicate.

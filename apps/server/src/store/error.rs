@@ -92,7 +92,7 @@ pub enum StoreError {
     },
     /// The file is corrupt.
     #[error(
-        "the store {path} is corrupt: {what}; if a majority of the other members is up, \
+        "the store {path} is corrupt: {what}; if the other members form a majority, \
          self-healing repairs the store, or you can remove this member, move its data directory \
          aside and add the member again; otherwise, keep all data directories and recover the \
          cluster or restore a backup (`recover --salvage` keeps the intact records)"

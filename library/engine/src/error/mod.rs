@@ -17,7 +17,7 @@ mod propose;
 mod start;
 
 /// The hint that is appended to errors about corruption that has not been repaired.
-const CORRUPTION_HINT: &str = "if a majority of the other members is up, self-healing repairs this \
+const CORRUPTION_HINT: &str = "if the other members form a majority, self-healing repairs this \
     replica, or you can remove it from the cluster, move its data aside and add it as a new \
     member; otherwise keep all data directories, and run `recover` on a healthy member or restore \
     a backup";
@@ -59,8 +59,11 @@ pub enum Unavailable {
     /// applied in about half of the timeout.
     #[error("the replica is overloaded; try again later")]
     Busy,
-    /// The state machine was busy until a read timed out.
-    #[error("the read timed out because the state machine was busy; retry, or use another replica")]
+    /// The state machine was busy, or paused by an error, until a read timed out.
+    #[error(
+        "the read timed out because the state machine was busy or paused; retry, or use another \
+         replica"
+    )]
     MachineBusy,
     /// The index that a read requires was not applied locally before the timeout.
     #[error(

@@ -49,9 +49,9 @@ pub enum StartError {
     ForeignState,
     /// A durable state machine contains data that the cluster's log does not account for.
     #[error(
-        "the state machine contains data from outside the cluster; only the initial member with the \
-         lowest id can import data (`Builder::import`), and only before its log belongs to a \
-         cluster; start other replicas with an empty state"
+        "the state machine contains data from outside the cluster; to import it, call \
+         `Builder::import` on the initial member with the lowest id, while no member belongs to \
+         a cluster; otherwise, start this replica with an empty state"
     )]
     ExistingState,
     /// The storage cannot be opened or used, or what it has stored is inconsistent.
