@@ -5,7 +5,7 @@ body:
   - type: markdown
     attributes:
       value: |
-        **Do you need to recover data?** First read [Disaster recovery](../blob/HEAD/docs/how-to/disaster-recovery.md). Do not modify or delete any files.
+        **Do you need to recover data?** First read [Disaster recovery](../blob/HEAD/apps/docs/disaster-recovery.md). Do not modify or delete any files.
         **Is this a security vulnerability?** Please report it [privately](../security/policy).
   - type: textarea
     id: happened

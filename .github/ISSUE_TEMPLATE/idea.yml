@@ -18,4 +18,4 @@ body:
     attributes:
       label: Would you like to implement it?
       options:
-        - label: Yes, and I have read docs/how-to/first-change.md.
+        - label: Yes, and I have read docs/first-change.md.

@@ -1,5 +1,5 @@
-# Publishes a release for a tag such as v0.3.0. See docs/how-to/release.md for which steps are
-# tested in advance.
+# Publishes a release for a tag such as v0.3.0. See "Make a release" in CONTRIBUTING.md for which
+# steps are tested in advance.
 name: release
 on:
   push:

@@ -16,7 +16,7 @@ use crate::metrics::ARCHIVE_GAUGES;
 
 /// The number of Raft log bytes retained for a durable state machine, so that the archiver can
 /// catch up after an election or an outage of the object store. Documented in
-/// `docs/how-to/archive.md`.
+/// `apps/docs/archive.md`.
 const LOG_BYTES: u64 = 128 << 20;
 /// The maximum time that a reader of the archive waits for the latest writes to be archived.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,7 +18,7 @@ use mimalloc::MiMalloc;
 use manual::{CompletionArgs, ManualArgs};
 
 /// mimalloc returns memory to the OS after a peak and uses less CPU time than the system allocator
-/// (see `apps/docs/dependencies.md`).
+/// (see `apps/docs/server-design.md`).
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -44,7 +44,7 @@ enum Command {
     /// Save, verify and restore backups of the store.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Initialize an archive, list or verify its contents, or read keys at a point in time.
+    /// List or verify the contents of an archive, or read keys at a point in time.
     #[command(subcommand)]
     Archive(ArchiveCommand),
     Completion(CompletionArgs),

@@ -41,6 +41,8 @@
 //! executor and has a blocking [`wait`](Pending::wait). Replicas log through `tracing`, so install
 //! a subscriber to see elections and connection errors.
 //!
+//! **New users should start with the tutorials in [`guide`].**
+//!
 //! # Common tasks
 //!
 //! | Task | API |
@@ -55,9 +57,6 @@
 //! | Test a state machine | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the write-ahead log | [`transport::Cluster`], [`storage::Storage`] |
-//!
-//! For a complete HTTP service with timers, a leader-only task and a rolling upgrade, see the
-//! tutorial in the repository at `docs/tutorials/service.md`.
 //!
 //! # Cargo features
 //!
@@ -82,6 +81,9 @@
 
 pub mod config;
 pub mod error;
+// The guides' samples are excerpts, so `testing/docs` checks them instead of `cargo test --doc`.
+#[cfg(all(doc, not(doctest)))]
+pub mod guide;
 #[doc(hidden)]
 pub mod internal;
 pub mod membership;

@@ -178,11 +178,15 @@ impl Restoration {
 /// Creates the data directory for one member of a cluster that is restored from a backup, and
 /// returns the new cluster id.
 ///
+/// For an ordinary backup, [`Builder::import`](littleraft::Builder::import) is simpler. Use this
+/// function to skip the checks before a bootstrap, such as that of an archive, or to restore every
+/// member without a snapshot transfer.
+///
 /// Call it at least for the member with the lowest id, and then start all members as usual. Others
 /// either start empty and receive a snapshot, or are restored with [`Restoration`]s that differ
-/// only in the replica id. Restore all of them if they have an archive or a member file of the old
-/// cluster, which prevents an empty member from bootstrapping. The directory must not exist yet.
-/// After a failure or crash, remove it and try again.
+/// only in the replica id. Restore all of them if they have an archive, or a member file that
+/// lists an unreachable member, because either prevents an empty member from bootstrapping. The
+/// directory must not exist yet. After a failure or crash, remove it and try again.
 ///
 /// This function is for durable state machines: store the backup in the state machine's own
 /// storage, at [`Restoration::machine_at`]. The new cluster rejects members of the original

@@ -16,7 +16,7 @@
 //!
 //! The Raft core does the rest: the leader sends the log or a snapshot, and promotes the learner
 //! once it has caught up. If its replica id belongs to a lost directory, it takes that one's place
-//! (`core/src/replacement.rs`).
+//! (`core/src/thesis/membership/replacement.rs`).
 
 mod bootstrap;
 mod joiner;

@@ -27,8 +27,8 @@ pub use self::tcp::TcpCluster;
 /// synchronous one uses a thread.
 ///
 /// Messages may be lost, duplicated, delayed and reordered, but must not be altered, so protect
-/// them with a checksum. Use [`testing::cluster`](crate::testing::cluster) to check an
-/// implementation.
+/// them with a checksum. Reordering costs throughput, as the [guide](crate::guide::transport)
+/// explains. Use [`testing::cluster`](crate::testing::cluster) to check an implementation.
 ///
 /// A transport that has a port of its own must release it when it is dropped. One that shares the
 /// application's port passes messages to [`Replica::inbox`](crate::Replica::inbox), and may do so

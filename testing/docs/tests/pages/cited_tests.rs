@@ -31,12 +31,19 @@ fn tests() -> BTreeSet<String> {
     functions.chain(scripts.map(str::to_owned)).collect()
 }
 
-/// Returns the names in the last column of a document's tables.
+/// Returns the names in the last column of those tables whose last header is "Test" or "Tests".
 fn cited_tests(page: &str) -> Vec<&str> {
-    let rows = page.lines().filter(|line| line.starts_with('|'));
-    let cells = rows.filter_map(|row| row.trim_end_matches('|').rsplit('|').next());
-    let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    names.collect()
+    let mut names = Vec::new();
+    let mut in_table = false;
+    for line in page.lines() {
+        let last = line.trim_end_matches('|').rsplit('|').next();
+        let cell = last.unwrap_or_default().trim();
+        in_table = line.starts_with('|') && (in_table || matches!(cell, "Test" | "Tests"));
+        if in_table {
+            names.extend(cell.split('`').skip(1).step_by(2));
+        }
+    }
+    names
 }
 
 #[test]
@@ -46,10 +53,10 @@ fn cited_tests_and_simulator_invariants_exist() {
     let is_invariant = |name| simulator.contains(&format!("\"{name}\""));
     let mut unknown = Vec::new();
     for path in [
+        "ARCHITECTURE.md",
         "SECURITY.md",
         "docs/explanation/guarantees.md",
         "testing/pitfalls.md",
-        "testing/evidence.md",
     ] {
         let page = read(path);
         let names = cited_tests(&page);

@@ -2,6 +2,9 @@
 
 use crate::repository::{pages, read, sources};
 
+/// The documents with samples that are run by `check-service-tutorial` and `jobs/compat/collect.py`.
+const EXECUTED: [&str; 2] = ["library/littleraft/guide/service.md", "apps/jobs/README.md"];
+
 #[test]
 fn readmes_contain_the_counter_example() {
     let counter = read("library/examples/counter.rs");
@@ -18,13 +21,6 @@ fn readmes_contain_the_counter_example() {
 fn readme_program_has_at_most_25_lines() {
     let lines = read("library/examples/counter.rs").lines().count();
     assert!(lines <= 25, "counter.rs has {lines} lines");
-}
-
-#[test]
-fn tutorial_shows_the_complete_service() {
-    let page = read("docs/tutorials/service.md");
-    let blocks: Vec<&str> = code_blocks(&page, "rust").collect();
-    assert_eq!(blocks.join("\n"), read("library/examples/service.rs"));
 }
 
 fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
@@ -65,8 +61,11 @@ fn code_samples_come_from_examples_or_doctests() {
             examples += &doc_comments();
         }
         let examples = without_indentation(&examples);
-        for path in pages() {
-            for code in code_blocks(&read(&path), language) {
+        for path in pages()
+            .iter()
+            .filter(|path| !EXECUTED.contains(&path.as_str()))
+        {
+            for code in code_blocks(&read(path), language) {
                 if !examples.contains(&without_indentation(code)) {
                     unmatched.push(format!("{path}:\n{code}"));
                 }
@@ -74,7 +73,7 @@ fn code_samples_come_from_examples_or_doctests() {
             }
         }
     }
-    assert!(count > 30, "found only {count} code samples");
+    assert!(count > 25, "found only {count} code samples");
     assert!(
         unmatched.is_empty(),
         "samples not found in any example or doctest:\n{}",

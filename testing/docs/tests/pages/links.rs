@@ -24,6 +24,7 @@ fn relative_links_resolve() {
         let page = read(&path);
         let links = page.split("](").skip(1);
         let links = links.filter_map(|link| link.split(')').next());
+        let links = links.chain(link_definitions(&page).map(|(_, target)| target));
         for link in links.filter(|link| !link.contains("://")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = resolve(&path, file);
@@ -33,6 +34,12 @@ fn relative_links_resolve() {
         }
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// Returns the label and the target of each line of the form `[label]: target`.
+pub fn link_definitions(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = page.lines().filter_map(|line| line.strip_prefix('['));
+    lines.filter_map(|line| line.split_once("]: "))
 }
 
 /// Resolves `file` relative to the document `page`. An empty `file` refers to `page` itself.

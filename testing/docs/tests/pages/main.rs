@@ -3,6 +3,7 @@
 
 mod cited_tests;
 mod code;
+mod guides;
 mod links;
 mod operations;
 mod paper;

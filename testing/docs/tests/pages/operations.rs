@@ -1,11 +1,11 @@
-//! Checks `docs/reference/errors.md` against the sources: it must explain every fatal error of the
-//! server, and quote only messages that exist.
+//! Checks `apps/docs/troubleshooting.md` against the sources: it must explain every fatal error of
+//! the server, and quote only messages that exist.
 
 use std::path::Path;
 
 use crate::repository::{files, read};
 
-const ERROR_REFERENCE: &str = "docs/reference/errors.md";
+const ERROR_REFERENCE: &str = "apps/docs/troubleshooting.md";
 
 /// The error types that can terminate the server or prevent its start, by source file.
 const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[

@@ -14,13 +14,16 @@ pub fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Returns all files under `dir` with the given extension, except build output and installed
-/// packages.
+/// Returns all files under `dir` with the given extension, except build output, installed packages
+/// and the copy of the core for a lab.
 pub fn files(dir: impl AsRef<Path>, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root().join(dir)).expect("directory should exist") {
         let path = entry.expect("directory should be readable").path();
-        if path.ends_with("target") || path.ends_with("node_modules") {
+        if ["target", "node_modules", "labs/work"]
+            .iter()
+            .any(|name| path.ends_with(name))
+        {
             continue;
         } else if path.is_dir() {
             found.extend(files(path, extension));
@@ -37,34 +40,13 @@ pub fn sources(dirs: &[&str], extension: &str) -> String {
     paths.map(read).collect()
 }
 
-/// Returns the paths of the user and contributor documentation, relative to the repository root.
+/// Returns the paths of all documents, relative to the repository root.
 pub fn pages() -> Vec<String> {
-    let mut pages = [
-        "README.md",
-        "README.zh-CN.md",
-        "ARCHITECTURE.md",
-        "CHANGELOG.md",
-        "CONTRIBUTING.md",
-        "SECURITY.md",
-        "apps/README.md",
-        "apps/server/benches/README.md",
-        "apps/system/README.md",
-        "benches/README.md",
-        "labs/README.md",
-        "library/README.md",
-        "llms.txt",
-        "playground/README.md",
-        "testing/README.md",
-        "testing/evidence.md",
-        "testing/pitfalls.md",
-    ]
-    .map(str::to_owned)
-    .to_vec();
-    for page in [files("docs", "md"), files("apps/docs", "md")].concat() {
-        let path = page
-            .strip_prefix(root())
-            .expect("path should be under the root");
-        pages.push(path.to_string_lossy().into());
-    }
-    pages
+    let relative = |page: PathBuf| {
+        let path = page.strip_prefix(root());
+        let path = path.expect("path should be under the root");
+        path.to_string_lossy().replace('\\', "/")
+    };
+    let markdown = files("", "md").into_iter().map(relative);
+    markdown.chain(["llms.txt".to_owned()]).collect()
 }

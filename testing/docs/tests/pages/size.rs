@@ -57,6 +57,8 @@ fn readmes_state_the_library_and_core_sizes_to_the_nearest_100_lines() {
             "README.zh-CN.md",
             format!("整个库约 {library} 行，其中 Raft 核心约 {core} 行"),
         ),
+        ("README.md", format!("| Little Raft | {library} |")),
+        ("README.zh-CN.md", format!("| Little Raft | {library} |")),
     ] {
         assert!(
             read(readme).contains(&claim),
