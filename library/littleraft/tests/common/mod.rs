@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use littleraft::config::{Config, Timing};
-use littleraft::error::StartError;
-use littleraft::membership::ReplicaId;
+use littleraft::error::{ChangeError, MembersError, StartError};
+use littleraft::membership::{MemberChange, Membership, ReplicaId};
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::Committed;
 use littleraft::status::State;
@@ -354,6 +354,19 @@ pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
         Ok(outcome) => outcome,
         Err(_) => panic!("timed out waiting for an operation"),
     }
+}
+
+/// Removes or demotes voters. The leader rejects such a change, without any effect, while the
+/// remaining voters are stalled, so this waits until it accepts the change.
+#[track_caller]
+pub fn reduce_voters<M: RawStateMachine>(through: &Replica<M>, change: MemberChange) -> Membership {
+    use ChangeError::{NoEligibleLeader, NoQuorum};
+    until("the remaining voters can commit", || {
+        match outcome(through.change_members(change.clone())) {
+            Err(MembersError::Rejected(NoQuorum(_) | NoEligibleLeader)) => None,
+            result => Some(result.expect("change should succeed")),
+        }
+    })
 }
 
 /// Waits until the replica has entered its cluster, which needs all initial members to be running.

@@ -7,7 +7,8 @@ use littleraft::storage::{MemoryStorage, Storage};
 
 use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Journal, TestCluster, await_start, members, outcome, reduce_voters, stop, test_builder,
+    timing, until,
 };
 
 fn voters(membership: &Membership) -> Vec<u64> {
@@ -106,8 +107,7 @@ fn follower_can_remove_itself() {
     let test_cluster = TestCluster::new(3);
     let follower = test_cluster.follower();
     let away = MemberChange::new().remove(follower);
-    let left =
-        outcome(test_cluster.at(follower).change_members(away)).expect("removal should succeed");
+    let left = reduce_voters(test_cluster.at(follower), away);
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&left), others);
     let reason = until("the removed replica stops", || {

@@ -12,7 +12,8 @@ use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::status::State;
 
 use crate::common::{
-    Dir, Journal, TestCluster, await_entry, members, outcome, test_builder, timing, until,
+    Dir, Journal, TestCluster, await_entry, members, outcome, reduce_voters, test_builder, timing,
+    until,
 };
 
 fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
@@ -70,7 +71,7 @@ fn all_members_are_replaced_under_load() {
         let another = MemberChange::new().add(*new, at.clone());
         outcome(cluster[1].change_members(another)).expect("replica should be added");
         let away = MemberChange::new().remove(old as u64);
-        let left = outcome(cluster[COUNT].change_members(away)).expect("removal should succeed");
+        let left = reduce_voters(&cluster[COUNT], away);
         assert!(left.member(ReplicaId(old as u64)).is_none());
         let gone = cluster.remove(0);
         let reason = until("the removed replica stops", || gone.status().stopped);
@@ -129,10 +130,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
 fn leader_that_removes_itself_transfers_leadership_and_stops() {
     let cluster = TestCluster::stable(3);
     let leader = cluster.leader();
-    let removed = cluster
-        .at(leader)
-        .change_members(MemberChange::new().remove(leader));
-    let left = outcome(removed).expect("removal should succeed");
+    let left = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
     assert_eq!(left.members.len(), 2);
     let reason = until("the removed leader stops", || {
         cluster.at(leader).status().stopped

@@ -10,7 +10,7 @@ use littleraft::testing;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
-use crate::common::{Dir, outcome, response, stop, test_config, until};
+use crate::common::{Dir, outcome, reduce_voters, response, stop, test_config, until};
 
 #[test]
 fn command_that_the_store_has_committed_is_not_applied_again() {
@@ -148,8 +148,8 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
         .try_start_store(hosts.joining(2, 1).state_dir(&state_dir), mode)
         .unwrap();
     await_voters(&second);
-    // A repair needs a majority of the other members.
-    outcome(first.change_members(MemberChange::new().demote(2))).unwrap();
+    // A repair needs the other members to form a majority.
+    reduce_voters(&first, MemberChange::new().demote(2));
     assert_eq!(total(&second), 100);
     let view = outcome(second.read(Store::view)).unwrap().unwrap();
 

@@ -22,8 +22,8 @@ use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::hosts::await_rejection;
 use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, stop,
-    test_builder, test_config, timing, until,
+    Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, reduce_voters,
+    stop, test_builder, test_config, timing, until,
 };
 
 const WITNESS: u64 = 3;
@@ -246,7 +246,7 @@ fn witness_joins_and_leaves() {
     outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
     cluster.hub.heal();
     let away = MemberChange::new().remove(WITNESS);
-    outcome(cluster.at(leader).change_members(away)).expect("removal should succeed");
+    reduce_voters(cluster.at(leader), away);
     until("the witness stops", || witness.status().stopped);
 }
 
