@@ -10,6 +10,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::request::Leadership;
 use littleraft::{Context, Replica, StateMachine};
+use littleraft_dashboard::Dashboard;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -116,6 +117,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Some(member) => builder.join([member]).address(raft_address(id)),
         None => builder.members([1, 2, 3].map(|id| (id, raft_address(id)))),
     };
+    let dashboard = Dashboard::new().peers((9001..=9003).map(|n| format!("http://127.0.0.1:{n}")));
+    let builder = dashboard.serve(builder, format!("127.0.0.1:{}", 9000 + id))?;
     let replica = builder.start(Registry::default)?;
     tokio::spawn(monitor(replica.clone()));
 
@@ -124,6 +127,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .route("/{name}", get(lookup))
         .with_state(replica.clone());
     let listener = TcpListener::bind(format!("127.0.0.1:{}", 8000 + id)).await?;
+    println!("replica {id} serves http://{}", listener.local_addr()?);
     tokio::select! {
         result = axum::serve(listener, routes) => result?,
         result = tokio::signal::ctrl_c() => result?,

@@ -15,9 +15,11 @@ before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
 /** Starts a replica, and resolves once its ports are open. */
-async function start(id, cwd) {
+async function start(t, id, cwd) {
   const child = spawn(program, [id], { cwd, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(child, 'exit');
+  // After a timeout, the test's own cleanup does not run, and a child would keep Node running.
+  t.after(() => child.kill('SIGKILL'));
   await new Promise((resolve, reject) => {
     child.stdout.on('data', data => String(data).includes('serves http://') && resolve());
     ended.then(() => reject(new Error(`replica ${id} has exited`)));
@@ -25,21 +27,21 @@ async function start(id, cwd) {
   return { kill: () => { child.kill('SIGKILL'); return ended; } };
 }
 
-test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async () => {
+test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async t => {
   const dir = mkdtempSync(join(tmpdir(), 'little-raft-service-'));
   const replicas = new Map();
   const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
   const errors = [];
   page.on('pageerror', error => errors.push(error));
   try {
-    for (const id of ['1', '2', '3']) replicas.set(id, await start(id, dir));
+    for (const id of ['1', '2', '3']) replicas.set(id, await start(t, id, dir));
     await page.goto('http://127.0.0.1:9001');
     await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
     // A replica's log is shown only if its own dashboard has reported it.
     await page.locator('td.log .strip').nth(2).waitFor();
     assert.equal(await page.getByRole('button', { name: /^Kill/ }).count(), 0);
 
-    const body = JSON.stringify({ Register: { name: 'a-secret', address: '127.0.0.1:8001', ttl_secs: 3600 } });
+    const body = JSON.stringify({ Register: { name: 'a-secret', address: '127.0.0.1:8001' } });
     const register = () => fetch('http://127.0.0.1:8001', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
     while (!(await register()).ok);
 
