@@ -14,48 +14,46 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-/** Starts a replica, and resolves once its ports are open. */
-async function start(t, id, cwd) {
+/** Starts a replica. `ready` resolves once its ports are open. */
+function start(id, cwd) {
   const child = spawn(program, [id], { cwd, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(child, 'exit');
-  // After a timeout, the test's own cleanup does not run, and a child would keep Node running.
-  t.after(() => child.kill('SIGKILL'));
-  await new Promise((resolve, reject) => {
+  const ready = new Promise((resolve, reject) => {
     child.stdout.on('data', data => String(data).includes('serves http://') && resolve());
     ended.then(() => reject(new Error(`replica ${id} has exited`)));
   });
-  return { kill: () => { child.kill('SIGKILL'); return ended; } };
+  return { ready, kill: () => { child.kill('SIGKILL'); return ended; } };
 }
 
 test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async t => {
   const dir = mkdtempSync(join(tmpdir(), 'little-raft-service-'));
-  const replicas = new Map();
+  const replicas = new Map(['1', '2', '3'].map(id => [id, start(id, dir)]));
+  // Unlike `finally`, this also runs after a timeout, when a child would keep Node running.
+  t.after(async () => {
+    await Promise.all([...replicas.values()].map(replica => replica.kill()));
+    rmSync(dir, { recursive: true, force: true });
+  });
+  await Promise.all([...replicas.values()].map(replica => replica.ready));
+
   const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
   const errors = [];
   page.on('pageerror', error => errors.push(error));
-  try {
-    for (const id of ['1', '2', '3']) replicas.set(id, await start(t, id, dir));
-    await page.goto('http://127.0.0.1:9001');
-    await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
-    // A replica's log is shown only if its own dashboard has reported it.
-    await page.locator('td.log .strip').nth(2).waitFor();
-    assert.equal(await page.getByRole('button', { name: /^Kill/ }).count(), 0);
+  await page.goto('http://127.0.0.1:9001');
+  await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
+  // A replica's log is shown only if its own dashboard has reported it.
+  await page.locator('td.log .strip').nth(2).waitFor();
+  assert.equal(await page.getByRole('button', { name: /^Kill/ }).count(), 0);
 
-    const body = JSON.stringify({ Register: { name: 'a-secret', address: '127.0.0.1:8001' } });
-    const register = () => fetch('http://127.0.0.1:8001', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
-    while (!(await register()).ok);
+  const body = JSON.stringify({ Register: { name: 'a-secret', address: '127.0.0.1:8001' } });
+  const register = () => fetch('http://127.0.0.1:8001', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
+  while (!(await register()).ok);
 
-    const leader = await page.locator('tr.leader th').innerText();
-    await page.goto(`http://127.0.0.1:${9001 + (leader % 3)}`);
-    await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
-    await replicas.get(leader).kill();
-    await page.getByRole('heading', { name: '1 of 3 is unreachable: writes continue' }).waitFor();
-    await page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` }).getByText('started an election').first().waitFor();
-    assert.doesNotMatch(await page.content(), /a-secret/);
-    assert.deepEqual(errors, []);
-  } finally {
-    await page.close();
-    await Promise.all([...replicas.values()].map(replica => replica.kill()));
-    rmSync(dir, { recursive: true, force: true });
-  }
+  const leader = await page.locator('tr.leader th').innerText();
+  await page.goto(`http://127.0.0.1:${9001 + (leader % 3)}`);
+  await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
+  await replicas.get(leader).kill();
+  await page.getByRole('heading', { name: '1 of 3 is unreachable: writes continue' }).waitFor();
+  await page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` }).getByText('started an election').first().waitFor();
+  assert.doesNotMatch(await page.content(), /a-secret/);
+  assert.deepEqual(errors, []);
 });

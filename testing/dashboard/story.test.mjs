@@ -14,22 +14,13 @@ let browser;
 before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
-/** Starts the binary, opens the URL that it prints, and closes both after `use`. */
-async function withProgram(args, use) {
-  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+/** Starts the demo for the duration of test `t`, and returns the URL of its dashboard. */
+function startDemo(t) {
+  const child = spawn(program, ['--no-tour'], { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise(resolve => child.on('exit', resolve));
-  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
-  const errors = [];
-  page.on('pageerror', error => errors.push(error));
-  try {
-    await page.goto(await addressIn(child.stdout));
-    await use(page);
-    assert.deepEqual(errors, []);
-  } finally {
-    await page.close();
-    child.kill('SIGTERM');
-    await ended;
-  }
+  // Unlike `finally`, this also runs after a timeout, when the child would keep Node running.
+  t.after(() => { child.kill('SIGTERM'); return ended; });
+  return addressIn(child.stdout);
 }
 
 async function addressIn(output) {
@@ -54,36 +45,39 @@ async function paint(page) {
 
 const logs = page => page.locator('td.log .hidden').allInnerTexts();
 
-test('a new user writes a key, kills the leader and sees the failover explained', { timeout: 240_000 }, async () => {
-  await withProgram(['--no-tour'], async page => {
-    const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
-    const button = name => page.getByRole('button', { name, exact: true });
-    const answers = page.getByRole('log', { name: 'Responses' });
-    await heading('Healthy:');
+test('a new user writes a key, kills the leader and sees the failover explained', { timeout: 240_000 }, async t => {
+  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
+  const errors = [];
+  page.on('pageerror', error => errors.push(error));
+  await page.goto(await startDemo(t));
+  const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
+  const button = name => page.getByRole('button', { name, exact: true });
+  const answers = page.getByRole('log', { name: 'Responses' });
+  await heading('Healthy:');
 
-    const before = await logs(page);
-    await button('Put').click();
-    await answers.getByText('OK, log index').waitFor();
-    await page.waitForFunction(before => {
-      const logs = [...document.querySelectorAll('td.log .hidden')].map(each => each.textContent);
-      return logs.length === 3 && new Set(logs).size === 1 && logs[0] !== before;
-    }, before[0]);
+  const before = await logs(page);
+  await button('Put').click();
+  await answers.getByText('OK, log index').waitFor();
+  await page.waitForFunction(before => {
+    const logs = [...document.querySelectorAll('td.log .hidden')].map(each => each.textContent);
+    return logs.length === 3 && new Set(logs).size === 1 && logs[0] !== before;
+  }, before[0]);
 
-    const leader = await page.locator('tr.leader th').innerText();
-    await button(`Kill ${leader}`).click();
-    await heading('1 of 3 is down: writes continue');
-    const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
-    await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
-    // The cause is normally the closed connections, but on a busy host a timeout can come first.
-    await why.getByText('started an election: ').first().waitFor();
-    await paint(page);
-    await button('Get').click();
-    await answers.getByText('greeting = hello').waitFor();
+  const leader = await page.locator('tr.leader th').innerText();
+  await button(`Kill ${leader}`).click();
+  await heading('1 of 3 is down: writes continue');
+  const why = page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` });
+  await why.getByText(`Replica ${leader} was killed (SIGKILL).`).waitFor();
+  // The cause is normally the closed connections, but on a busy host a timeout can come first.
+  await why.getByText('started an election: ').first().waitFor();
+  await paint(page);
+  await button('Get').click();
+  await answers.getByText('greeting = hello').waitFor();
 
-    await button(`Start ${leader}`).click();
-    await heading('Healthy:');
-    await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
-    await button('Get').click();
-    await answers.getByText('greeting = hello').nth(1).waitFor();
-  });
+  await button(`Start ${leader}`).click();
+  await heading('Healthy:');
+  await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
+  await button('Get').click();
+  await answers.getByText('greeting = hello').nth(1).waitFor();
+  assert.deepEqual(errors, []);
 });
