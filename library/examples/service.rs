@@ -50,7 +50,10 @@ impl StateMachine for Registry {
                 self.deadlines.insert(name.clone(), deadline);
                 self.services.insert(name, address).is_some()
             }
-            Command::Remove { name } => self.services.remove(&name).is_some(),
+            Command::Remove { name } => {
+                self.deadlines.remove(&name);
+                self.services.remove(&name).is_some()
+            }
         }
     }
 }
