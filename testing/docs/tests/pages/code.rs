@@ -2,8 +2,13 @@
 
 use crate::repository::{pages, read, sources};
 
-/// The documents with samples that are run by `check-service-tutorial` and `jobs/compat/collect.py`.
-const EXECUTED: [&str; 2] = ["library/littleraft/guide/service.md", "apps/jobs/README.md"];
+/// The samples that are run from the document itself, by `check-service-tutorial` and
+/// `apps/run-tests clients`.
+const EXECUTED: [(&str, &str); 3] = [
+    ("library/littleraft/guide/service.md", "rust"),
+    ("apps/jobs/README.md", "python"),
+    ("apps/sql/README.md", "js"),
+];
 
 #[test]
 fn readmes_contain_the_counter_example() {
@@ -52,7 +57,7 @@ pub fn without_indentation(code: &str) -> String {
 fn code_samples_come_from_examples_or_doctests() {
     let mut count = 0;
     let mut unmatched = Vec::new();
-    for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go")] {
+    for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go"), ("js", "js")] {
         let mut examples = sources(
             &["library/examples", "apps/system/clients/recipes"],
             extension,
@@ -63,7 +68,7 @@ fn code_samples_come_from_examples_or_doctests() {
         let examples = without_indentation(&examples);
         for path in pages()
             .iter()
-            .filter(|path| !EXECUTED.contains(&path.as_str()))
+            .filter(|path| !EXECUTED.contains(&(path.as_str(), language)))
         {
             for code in code_blocks(&read(path), language) {
                 if !examples.contains(&without_indentation(code)) {
