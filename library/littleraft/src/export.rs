@@ -26,7 +26,10 @@ impl<V: Snapshot> Snapshot for ExportedSnapshot<V> {
 }
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Returns a snapshot of the applied state, for the caller to write out.
+    /// Returns a snapshot of the applied state, for the crate `littleraft-archive`.
+    ///
+    /// Its output starts with the library's own state, so [`RawStateMachine::restore`] cannot read
+    /// it. To take a backup, use [`read`](Self::read).
     ///
     /// # Errors
     /// Returns an error if the state machine fails or the replica has stopped.
