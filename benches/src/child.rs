@@ -188,9 +188,8 @@ fn end(background: &AtomicBool) -> Value {
 /// Proposes a command at fixed intervals, without waiting for earlier commands to complete, until
 /// one of them is acknowledged.
 fn probe(replica: &Replica<Counter>) -> Value {
-    let started_at = Instant::now();
     let mut under_way = Vec::new();
-    let mut next = started_at;
+    let mut next = Instant::now();
     loop {
         if Instant::now() >= next {
             under_way.push(replica.propose(Bytes::from_static(&[1; COMMAND_BYTES])));
@@ -198,7 +197,7 @@ fn probe(replica: &Replica<Counter>) -> Value {
         }
         while let Some(ended) = under_way.iter().position(|pending| pending.is_ready()) {
             if under_way.swap_remove(ended).wait().is_ok() {
-                return json!({ "millis": started_at.elapsed().as_secs_f64() * 1e3 });
+                return json!({});
             }
         }
         thread::sleep(Duration::from_micros(500));

@@ -181,10 +181,10 @@ impl Member {
         let answer = self.send_request("status");
         MemberStatus {
             leads: answer["leads"] == true,
-            leader: whole(&answer["leader"]),
-            term: whole(&answer["term"]),
-            committed: whole(&answer["committed"]),
-            applied: whole(&answer["applied"]),
+            leader: integer(&answer["leader"]),
+            term: integer(&answer["term"]),
+            committed: integer(&answer["committed"]),
+            applied: integer(&answer["applied"]),
         }
     }
 
@@ -212,19 +212,15 @@ impl Member {
         self.send_request("end");
     }
 
-    /// Starts proposing writes repeatedly until a write succeeds. Use [`probed`](Self::probed) to
-    /// wait for the result.
+    /// Starts proposing writes repeatedly until a write succeeds. Use
+    /// [`wait_for_probe`](Self::wait_for_probe) to wait for the result.
     pub fn probe(&mut self) {
-        self.tell("probe");
+        self.send("probe");
     }
 
-    /// Waits until the first write since [`probe`](Self::probe) is acknowledged, and returns the
-    /// elapsed time.
-    pub fn probed(&mut self) -> Duration {
-        let millis = self.hear()["millis"]
-            .as_f64()
-            .expect("value should be a number");
-        Duration::from_secs_f64(millis / 1e3)
+    /// Waits until the first write since [`probe`](Self::probe) is acknowledged.
+    pub fn wait_for_probe(&mut self) {
+        self.receive();
     }
 
     /// Kills the process, as a crash would.
@@ -249,16 +245,16 @@ impl Member {
     }
 
     fn send_request(&mut self, words: &str) -> Value {
-        self.tell(words);
-        self.hear()
+        self.send(words);
+        self.receive()
     }
 
-    fn tell(&mut self, words: &str) {
-        let told = writeln!(self.input, "{words}").and_then(|()| self.input.flush());
-        told.expect("member should be running");
+    fn send(&mut self, words: &str) {
+        let sent = writeln!(self.input, "{words}").and_then(|()| self.input.flush());
+        sent.expect("member should be running");
     }
 
-    fn hear(&mut self) -> Value {
+    fn receive(&mut self) -> Value {
         let mut line = String::new();
         self.output
             .read_line(&mut line)
@@ -267,7 +263,7 @@ impl Member {
     }
 }
 
-fn whole(value: &Value) -> u64 {
+fn integer(value: &Value) -> u64 {
     value.as_u64().expect("value should be an integer")
 }
 

@@ -64,14 +64,15 @@ fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
     );
 }
 
-/// Kills or pauses the leader, and returns the milliseconds until another replica acknowledges a
-/// new write. Restores the old leader afterward.
+/// Kills or pauses the leader, and returns the milliseconds until each of the other replicas has
+/// acknowledged a new write. Restores the old leader afterward.
 fn gap(group: &mut Group, fault: Fault) -> f64 {
     group.settle();
     let leader = group.leader();
     group.at(leader).begin_load(CLIENTS);
     thread::sleep(UNDER_LOAD);
     let others: Vec<u64> = group.writers().filter(|id| *id != leader).collect();
+    let started_at = Instant::now();
     match fault {
         Fault::Kill => group.at(leader).kill(),
         Fault::Pause => group.at(leader).pause(),
@@ -79,8 +80,10 @@ fn gap(group: &mut Group, fault: Fault) -> f64 {
     for id in &others {
         group.at(*id).probe();
     }
-    let waited = others.iter().map(|id| group.at(*id).probed());
-    let waited = waited.min().expect("another replica should accept writes");
+    for id in &others {
+        group.at(*id).wait_for_probe();
+    }
+    let waited = started_at.elapsed();
     match fault {
         Fault::Kill => group.restart(leader),
         Fault::Pause => {
