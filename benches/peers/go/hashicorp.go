@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 	"io"
-	"os"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,7 +31,12 @@ func startHashicorp(id int, dir string, addresses []string) replica {
 	config.LeaderLeaseTimeout = 2 * time.Second
 	config.HeartbeatTimeout, config.ElectionTimeout = config.LeaderLeaseTimeout, config.LeaderLeaseTimeout
 	log := must(wal.Open(dir))
-	transport := must(raft.NewTCPTransport(addresses[id-1], nil, 3, 10*time.Second, os.Stderr))
+	network := &raft.NetworkTransportConfig{MaxPool: 3, Timeout: 10 * time.Second}
+	// The default of two requests in flight suits only networks with a short round trip.
+	if !strings.HasPrefix(addresses[id-1], "127.") {
+		network.MaxRPCsInFlight = 130
+	}
+	transport := must(raft.NewTCPTransportWithConfig(addresses[id-1], nil, network))
 	snapshots := raft.NewDiscardSnapshotStore()
 	var members raft.Configuration
 	for _, address := range addresses {
