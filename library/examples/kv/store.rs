@@ -157,6 +157,9 @@ fn failed(error: impl Into<redb::Error>) -> io::Error {
     match error.into() {
         redb::Error::Corrupted(text) => io::Error::new(ErrorKind::InvalidData, text),
         redb::Error::Io(error) if error.kind() == ErrorKind::InvalidData => error,
+        redb::Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            io::Error::new(ErrorKind::InvalidData, error)
+        }
         error => raw::fatal(error.to_string()),
     }
 }
