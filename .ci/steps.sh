@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Runs the steps of a check, stops at the first failure, and ends with a table of their times.
 #
 # A job is a function that runs steps in sequence. Jobs run concurrently.

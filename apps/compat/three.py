@@ -71,7 +71,7 @@ class Three:
         self.port = port
         self.dir = tempfile.TemporaryDirectory(prefix=f"{app}-")
         command = [*under, f"target/{PROFILE}/little-raft-{app}", "demo", "--data-dir", self.dir.name, "--port", str(port)]
-        self.errors = open(f"{self.dir.name}/errors", "w+")
+        self.errors = open(f"{self.dir.name}/errors", "w+")  # noqa: SIM115 (open while the cluster runs)
         self.program = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=self.errors, text=True)
         self.processes = {}
         self.kills = 0

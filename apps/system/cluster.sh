@@ -1,7 +1,9 @@
+# shellcheck shell=bash
 # Shell interface to cluster.py. Sourcing this file creates an empty cluster in the directory $dir.
 
 export ETCDCTL_API=3
 # The members' URLs, and the process IDs of other background processes, by name.
+# shellcheck disable=SC2034 # Only the scripts that source this file read peer_url.
 declare -A client_url peer_url processes
 
 # cluster REQUEST...: sends a request to the launcher, and prints the response.

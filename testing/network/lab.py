@@ -15,9 +15,9 @@ import struct
 import subprocess
 import sys
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
-from typing import Callable
 
 HOSTS = (1, 2, 3)
 LIBC = ctypes.CDLL(None)

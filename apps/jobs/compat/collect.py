@@ -25,7 +25,7 @@ TOTAL = 83
 
 readme = pathlib.Path("jobs/README.md").read_text()
 recipe = {}
-exec(next(block for block in readme.split("```") if "def collect" in block).removeprefix("python"), recipe)
+exec(next(block for block in readme.split("```") if "def collect" in block).removeprefix("python"), recipe)  # noqa: S102 (our own README)
 
 
 class Mortal:

@@ -37,9 +37,9 @@ def ask(path, body=None, **headers):
         return error.code, error.read().decode()
 
 
-def push(values, labels={"source": "fluent-bit"}):
+def push(values):
     """Pushes lines like Fluent Bit with `compress gzip`."""
-    body = json.dumps({"streams": [{"stream": labels, "values": values}]}).encode()
+    body = json.dumps({"streams": [{"stream": {"source": "fluent-bit"}, "values": values}]}).encode()
     return ask("loki/api/v1/push", gzip.compress(body, 1), Content_Type="application/json", Content_Encoding="gzip")
 
 
@@ -92,9 +92,9 @@ def test_opentelemetry(format, compression):
     [metadata] = [more["structuredMetadata"] for _, text, more in stream["values"] if "order" in text]
     assert abs(int(metadata.pop("observed_timestamp")) - time.time_ns()) < 600 * 10**9
     assert metadata == {
-        **{"host_name": "one", "scope_name": "orders", "scope_version": "1.2", "event_name": "failed", "detected_level": "error"},
-        **{"severity_number": "17", "severity_text": "ERROR", "trace_id": "0af7" * 8, "span_id": "b7ad" * 4, "flags": "1"},
-        **{"http_status_code": "200", "share": "0.5", "paid": "true", "items": '["tea",-2]', "key": "AQI="},
+        "host_name": "one", "scope_name": "orders", "scope_version": "1.2", "event_name": "failed", "detected_level": "error",
+        "severity_number": "17", "severity_text": "ERROR", "trace_id": "0af7" * 8, "span_id": "b7ad" * 4, "flags": "1",
+        "http_status_code": "200", "share": "0.5", "paid": "true", "items": '["tea",-2]', "key": "AQI=",
     }, metadata
 
 

@@ -138,7 +138,7 @@ def execute(port, path, sql):
 
 def migrate(three):
     guide = Path("docs/migrate-to-sql.md").read_text()
-    commands = [re.search(pattern, guide, re.M)[0] for pattern in ["^curl -X POST.*", "^sqlite3 data.sqld.*"]]
+    commands = [re.search(pattern, guide, re.MULTILINE)[0] for pattern in ["^curl -X POST.*", "^sqlite3 data.sqld.*"]]
     subprocess.run(["bash", "-ec", "\n".join([f"SQL=http://127.0.0.1:{three.port}", *commands])], cwd=three.dir.name, check=True)
     rows = execute(three.port, "/dev/shop/v2/pipeline", "SELECT name FROM search('banana')")
     assert rows == [[{"type": "text", "value": "banana"}]], rows

@@ -20,7 +20,7 @@ until = functools.partial(launcher.until, timeout=90)
 
 
 def spelled(seconds):
-    return datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc).isoformat()
+    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).isoformat()
 
 
 class Scene(contextlib.ExitStack):

@@ -41,7 +41,7 @@ TOKEN = os.urandom(32).hex()
 
 def from_guide(text):
     """Returns the guide's first shell block that contains `text`, adapted to the app."""
-    block = next(block for block in re.findall(r"```sh\n(.*?)```", GUIDE, re.S) if text in block)
+    block = next(block for block in re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL) if text in block)
     return block.replace("sudo ", "").replace("little-raft-sql", NAME).replace("8080", str(PORT))
 
 
