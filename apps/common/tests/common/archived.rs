@@ -19,6 +19,7 @@ pub struct Archived {
     directory: TempDir,
     size: u64,
     members: String,
+    has_elections: bool,
     /// The admin address of replica 1.
     pub endpoint: SocketAddr,
     /// The token file that replicas and commands receive through the environment.
@@ -27,7 +28,8 @@ pub struct Archived {
 }
 
 impl Archived {
-    /// Prepares a cluster of `size` replicas of the binary at `path`.
+    /// Prepares a cluster of `size` replicas of the binary at `path`. Once
+    /// [`serve`](Self::serve) has returned, a busy host does not change its leader.
     pub fn new(path: &'static str, size: u64) -> Self {
         let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
         let directory = tempfile::tempdir().expect("temp dir should be created");
@@ -40,8 +42,16 @@ impl Archived {
             admin_token_file: Some(ADMIN_TOKEN_FILE),
             size,
             members: format!("--members={}", members.join(",")),
+            has_elections: false,
             max_lag: "20ms",
         }
+    }
+
+    /// Keeps the default election timeout, for a test that needs it to expire, for example after a
+    /// restart. On a busy host, the leader can then change at any time.
+    pub fn with_elections(mut self) -> Self {
+        self.has_elections = true;
+        self
     }
 
     /// Returns a path in the test's directory.
@@ -51,6 +61,14 @@ impl Archived {
 
     /// Starts all replicas without waiting for the archive.
     pub fn serve(&self, flags: &[&str]) -> Vec<Program> {
+        let replicas = self.spawn(flags);
+        if self.size > 1 && !self.has_elections {
+            self.disable_elections(flags);
+        }
+        replicas
+    }
+
+    fn spawn(&self, flags: &[&str]) -> Vec<Program> {
         (1..=self.size)
             .map(|id| self.serve_one(id, flags))
             .collect()
@@ -135,7 +153,7 @@ impl Archived {
             .expect("archive should be intact");
         drop(replicas);
         (1..=self.size).for_each(|id| self.wipe(id));
-        let waiting = self.serve(&[]);
+        let waiting = self.spawn(&[]);
         let commands = Vec::from_iter(waiting.iter().map(logged_restore_command));
         drop(waiting);
         let mut timeline = String::new();
@@ -189,8 +207,14 @@ impl Archived {
     }
 
     /// Sets a long election timeout, so that a busy host does not cause elections.
-    pub fn disable_elections(&self) {
-        eventually(|| self.run(&["timing", "set", "--election", "10s"]));
+    fn disable_elections(&self, serve_flags: &[&str]) {
+        let mut words = vec!["timing", "set", "--election", "10s"];
+        words.extend(
+            serve_flags
+                .iter()
+                .filter(|flag| flag.starts_with("--peer-")),
+        );
+        eventually(|| self.run(&words));
     }
 
     fn command(&self, words: &[&str]) -> Command {

@@ -26,7 +26,7 @@ pub fn check_running_replicas_are_repaired(
     write: impl Fn(&Program, usize) -> Result<(), String>,
     count: impl Fn(&Program) -> Result<usize, String>,
 ) {
-    let cluster = Archived::new(binary, 3);
+    let cluster = Archived::new(binary, 3).with_elections();
     let replicas = cluster.start(&[]);
     let write_and_check = |replica, item| {
         eventually(|| write(replica, item));
@@ -58,7 +58,7 @@ pub fn check_running_replicas_are_repaired(
 /// Starts a replica with a corrupt log and a corrupt `state_file` before its peers. Its
 /// `health` endpoint must report the wait, and must succeed once the peers are up.
 pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, health: &str) {
-    let cluster = Archived::new(binary, 3);
+    let cluster = Archived::new(binary, 3).with_elections();
     let replicas = cluster.start(&[]);
     for (id, replica) in (1..).zip(&replicas) {
         let has_member_file = || cluster.path(&format!("{id}.member")).exists();

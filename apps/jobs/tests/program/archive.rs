@@ -150,7 +150,7 @@ fn failed_restore_leaves_no_usable_data_directory() {
 
 #[test]
 fn wiped_cluster_needs_a_restore_but_a_wiped_replica_rejoins() {
-    let cluster = Archived::new(JOBS, 3);
+    let cluster = Archived::new(JOBS, 3).with_elections();
     let mut jobs = cluster.start(&[]);
     for id in 1..=2 {
         assert_eq!(

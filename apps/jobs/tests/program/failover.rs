@@ -92,7 +92,7 @@ fn reserves_after_release(replica: &Program) -> u32 {
 fn only_an_isolated_replica_disconnects_waiting_workers() {
     let healthy = Program::start(JOBS, &[]);
     let mut unaffected = Worker::waiting(&healthy);
-    let cluster = Archived::new(JOBS, 2);
+    let cluster = Archived::new(JOBS, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     let mut worker = Worker::waiting(&replicas[0]);
 
@@ -108,7 +108,7 @@ fn only_an_isolated_replica_disconnects_waiting_workers() {
 
 #[test]
 fn failed_request_closes_the_connection() {
-    let cluster = Archived::new(JOBS, 2);
+    let cluster = Archived::new(JOBS, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     let mut worker = Worker::with_job(&replicas[0]);
     replicas.pop();

@@ -87,7 +87,8 @@ fn leader_and_timing_can_be_changed() {
 
 #[test]
 fn priority_moves_leadership() {
-    let cluster = cluster(2);
+    // The leader compares the priorities only once in several election timeouts.
+    let cluster = cluster(2).with_elections();
     let _replicas = cluster.serve(&PEER);
     for id in [1, 2] {
         eventually(|| admin(&cluster, &format!("member set-priority {id} {id}")));
@@ -202,7 +203,7 @@ fn admin_port_needs_a_credential() {
 
 #[test]
 fn replica_is_removed_through_its_own_endpoint() {
-    let cluster = cluster(3);
+    let cluster = cluster(3).with_elections();
     let replicas = cluster.serve(&PEER);
     eventually(|| admin(&cluster, "status"));
     let output = eventually(|| admin(&cluster, "member remove 1"));

@@ -23,10 +23,22 @@ use tonic::{Code, Status};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 /// The timeout for one step of a test. It only detects hangs, so a busy host never reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// An election timeout that a busy host does not reach. It also raises the request timeout to
+/// 25 s. The leader is still replaced if it is killed or stopped.
+const LONG_ELECTION: [&str; 2] = ["--election-timeout", "10000"];
+/// The election timeout for tests that wait for it to expire.
+pub const SHORT_ELECTION: [&str; 2] = ["--election-timeout", "1000"];
+/// The flags of two full members, m0 and m1, and of a witness, m2.
+pub const TWO_AND_A_WITNESS: &[&[&str]] = &[
+    &["--initial-witnesses", "m2"],
+    &["--initial-witnesses", "m2"],
+    &["--initial-witnesses", "m2", "--witness"],
+];
 
 /// Sets a long election timeout, so that a busy host does not cause elections.
 pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
-    let (heartbeat, election) = (Duration::from_millis(50), Duration::from_secs(10));
+    let heartbeat = Duration::from_millis(50);
+    let election = Duration::from_secs(10);
     let started_at = Instant::now();
     for client in group {
         // The new timing is in effect on a server once that server has responded. Retry on errors,
@@ -81,6 +93,15 @@ fn url(flags: &[&str], of_tls: [&str; 2]) -> String {
     format!("{scheme}://127.0.0.1:{}", free_port())
 }
 
+/// Adds a flag and its value to `flags`, unless they already set it.
+fn with_default<'a>(flags: &[&'a str], [name, value]: [&'a str; 2]) -> Vec<&'a str> {
+    let mut flags = flags.to_vec();
+    if !flags.iter().any(|flag| flag.starts_with(name)) {
+        flags.extend([name, value]);
+    }
+    flags
+}
+
 /// A server process that is killed on drop.
 pub struct Server {
     process: Process,
@@ -124,12 +145,14 @@ impl Server {
     }
 
     pub fn ours_with(flags: &[&str]) -> Self {
+        let flags = &with_default(flags, LONG_ELECTION)[..];
         Self::start(Path::new(PROGRAM), &[&["serve"], flags].concat())
     }
 
     /// Starts a Little Raft server with the given environment variables (in the form `NAME=value`)
     /// and flags.
     pub fn ours_in(environment: &[&str], flags: &[&str]) -> Self {
+        let flags = &with_default(flags, LONG_ELECTION)[..];
         let program = [PROGRAM, "serve"];
         let first = [environment, &program, flags].concat();
         Self::start(Path::new("/usr/bin/env"), &first)
@@ -190,25 +213,44 @@ impl Server {
         Self::launch(program, flags.after(first), client_url, folder)
     }
 
-    /// Starts a cluster of three Little Raft servers.
+    /// Starts a [cluster without elections](Self::cluster) of three servers.
     pub fn three() -> Vec<Self> {
         Self::three_with(&[])
     }
 
-    /// Starts a cluster of three Little Raft servers with the given flags.
+    /// Like [`three`](Self::three), with the given flags.
     pub fn three_with(flags: &[&str]) -> Vec<Self> {
-        Self::group(&[flags; 3])
+        Self::cluster(&[flags; 3])
     }
 
-    /// Starts two full members, m0 and m1, and a witness, m2.
-    pub fn two_and_a_witness() -> Vec<Self> {
-        let full = ["--initial-witnesses", "m2"];
-        let witness = ["--initial-witnesses", "m2", "--witness"];
-        Self::group(&[&full, &full, &witness])
+    /// Starts a [cluster with elections](Self::cluster_with_elections) of three servers.
+    pub fn three_with_elections(flags: &[&str]) -> Vec<Self> {
+        Self::cluster_with_elections(&[flags; 3])
     }
 
-    /// Starts a cluster of Little Raft servers, each with its own flags.
-    pub fn group(flags: &[&[&str]]) -> Vec<Self> {
+    /// Starts a cluster in which each server has its own flags, waits for a leader, and disables
+    /// further elections. Witnesses must be listed last.
+    pub fn cluster(flags: &[&[&str]]) -> Vec<Self> {
+        let is_full = |flags: &&&[&str]| !flags.contains(&"--witness");
+        let full_count = flags.iter().take_while(is_full).count();
+        let mut long = Vec::from_iter(flags.iter().map(|flags| with_default(flags, LONG_ELECTION)));
+        // One member needs a short timeout to start the first election.
+        long[full_count - 1] = flags[full_count - 1].to_vec();
+        let servers = Self::cluster_with_elections(&Vec::from_iter(long.iter().map(Vec::as_slice)));
+        let clients = servers[..full_count].iter().map(Self::client);
+        // The caller may be inside another runtime.
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
+                runtime.block_on(disable_elections(clients));
+            });
+        });
+        servers
+    }
+
+    /// Starts a cluster without waiting for it, for a test that needs an election timeout to
+    /// expire, for example after a restart. On a busy host, its leader can change at any time.
+    pub fn cluster_with_elections(flags: &[&[&str]]) -> Vec<Self> {
         let peers: Vec<String> = flags
             .iter()
             .map(|flags| url(flags, ["--peer-cert-file", "--peer-auto-tls"]))
@@ -221,14 +263,8 @@ impl Server {
         let cluster = initial_members.join(",");
         let one = |(n, peer_url): (usize, &String)| {
             let name = format!("m{n}");
-            let mut first = [&["serve", "--name", &name], flags[n]].concat();
-            // With the default timeout, a busy host causes elections that tests do not expect.
-            if !first
-                .iter()
-                .any(|flag| flag.starts_with("--election-timeout"))
-            {
-                first.extend(["--election-timeout", "1000"]);
-            }
+            let flags = &with_default(flags[n], SHORT_ELECTION)[..];
+            let first = [&["serve", "--name", &name], flags].concat();
             Self::start_member(Path::new(PROGRAM), &first, peer_url, &cluster)
         };
         peers.iter().enumerate().map(one).collect()
@@ -236,6 +272,7 @@ impl Server {
 
     /// Starts a server that joins a cluster. `members` lists the existing members as name=url.
     pub fn joining(name: &str, peer_url: &str, members: &str, flags: &[&str]) -> Self {
+        let flags = &with_default(flags, LONG_ELECTION)[..];
         let first = [
             "serve",
             "--name",
@@ -255,6 +292,7 @@ impl Server {
 
     /// Like [`joining_at`](Self::joining_at), but with additional flags.
     pub fn joining_with(name: &str, peer_url: &str, member: &str, flags: &[&str]) -> Self {
+        let flags = &with_default(flags, LONG_ELECTION)[..];
         let first = [&["serve", "--name", name, "--join", member], flags].concat();
         Self::start_member(
             Path::new(PROGRAM),

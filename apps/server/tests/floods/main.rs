@@ -110,7 +110,7 @@ async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
 /// dashboard.
 async fn cluster() -> (Vec<Server>, Target) {
     let [metrics, page] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-    let mut servers = Server::three();
+    let mut servers = Server::three_with_elections(&[]);
     let first = &mut servers[0];
     first.kill();
     first.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));

@@ -395,7 +395,7 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
 #[test]
 fn read_only_restore_starts_a_cluster_without_writing_the_archive() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
+    let mut three = Server::three_with_elections(&archive.flags());
     archive.put(&endpoints(&three), "value");
     three.iter_mut().for_each(Server::kill);
     let before = archive.look(&["list"]);
@@ -553,7 +553,7 @@ fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
 #[test]
 fn member_without_an_archive_url_warns_and_reports_the_lag() {
     let archive = Archive::new();
-    let mut three = Server::group(&[&archive.flags()[..], &[], &[]]);
+    let mut three = Server::cluster(&[&archive.flags()[..], &[], &[]]);
     until("the warning", || {
         three[1].logged().contains("has no --archive-url")
     });
@@ -602,7 +602,7 @@ fn logged_restore_command(server: &Server) -> String {
 fn wiped_cluster_waits_and_logs_a_working_restore_command() {
     let archive = Archive::new();
     let token = ["--initial-cluster-token", "it's ours"];
-    let mut three = Server::three_with(&[&archive.flags()[..], &token].concat());
+    let mut three = Server::three_with_elections(&[&archive.flags()[..], &token].concat());
     archive.put(&endpoints(&three), "old");
     three.iter_mut().for_each(Server::kill);
     three.iter().for_each(remove_data);
@@ -630,7 +630,7 @@ fn wiped_cluster_waits_and_logs_a_working_restore_command() {
 #[test]
 fn wiped_member_rejoins_without_the_archive() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
+    let mut three = Server::three_with_elections(&archive.flags());
     archive.put(&endpoints(&three), "value");
     three.iter_mut().for_each(Server::kill);
     remove_data(&three[0]);
@@ -650,7 +650,7 @@ fn wiped_member_rejoins_without_the_archive() {
 #[test]
 fn writes_before_the_first_snapshot_of_a_restored_cluster_are_restorable() {
     let archive = Archive::new();
-    let mut server = Server::group(&[&archive.flags()]).remove(0);
+    let mut server = Server::cluster_with_elections(&[&archive.flags()]).remove(0);
     archive.put(&server.client_url, "old");
     server.kill();
     remove_data(&server);
@@ -717,7 +717,8 @@ fn restore_without_the_cluster_token_is_reported() {
     const WARNING: &str = "cluster token differs";
     let archive = Archive::new();
     let token = ["--initial-cluster-token", "prod"];
-    let mut server = Server::group(&[&[&archive.flags()[..], &token].concat()]).remove(0);
+    let mut server =
+        Server::cluster_with_elections(&[&[&archive.flags()[..], &token].concat()]).remove(0);
     archive.put(&server.client_url, "value");
     for (flags, is_reported) in [(&token[..], false), (&[], true)] {
         server.kill();

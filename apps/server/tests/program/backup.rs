@@ -72,7 +72,7 @@ fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, Strin
 
 #[test]
 fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
-    let mut three = Server::three();
+    let mut three = Server::three_with_elections(&[]);
     let urls: Vec<String> = three
         .iter()
         .map(|server| server.client_url.clone())

@@ -14,7 +14,7 @@ use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use crate::bound::{block_on, ended};
 use crate::common::skipped::skipped;
-use crate::common::{Server, disable_elections, free_url, when_available};
+use crate::common::{Server, free_url, when_available};
 use crate::fixtures::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 
 #[test]
@@ -257,10 +257,8 @@ fn large(bytes: usize) -> PutRequest {
 /// A request of the maximum configurable size must still fit in a message between replicas.
 #[test]
 fn maximum_request_size_can_be_replicated() {
-    // The request timeout is derived from the initial election timeout.
-    let three = Server::three_with(&["--max-request-bytes=16777216", "--election-timeout=3000"]);
+    let three = Server::three_with(&["--max-request-bytes=16777216"]);
     block_on(async {
-        disable_elections(three.iter().map(Server::client)).await;
         let mut kv = three[0].kv().await;
         // On a busy host, the write may be committed only after the request has timed out.
         if let Err(status) = kv.put(large((16 << 20) - 100)).await {

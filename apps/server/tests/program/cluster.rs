@@ -8,7 +8,7 @@ use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
 use crate::bound::block_on;
-use crate::common::{Server, TIMEOUT, disable_elections, free_url, http};
+use crate::common::{Server, TIMEOUT, free_url, http};
 use crate::ctl::until;
 
 async fn put(servers: &[Server], from: usize, key: &str) {
@@ -68,7 +68,7 @@ pub async fn leader(servers: &[Server]) -> usize {
 #[test]
 fn acknowledged_writes_survive_kill_9() {
     block_on(async {
-        let mut servers = Server::three();
+        let mut servers = Server::three_with_elections(&[]);
         for n in 0..30 {
             put(&servers, n % 3, &format!("before{n}")).await;
         }
@@ -103,9 +103,6 @@ fn status_reports_commit_index_as_raft_index() {
     block_on(async {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
-        // With a long election timeout, the leader does not step down while its followers are
-        // unavailable.
-        disable_elections(servers.iter().map(Server::client)).await;
         let alone = leader(&servers).await;
         let others = servers.iter_mut().enumerate();
         others
@@ -129,7 +126,7 @@ fn status_reports_commit_index_as_raft_index() {
 #[test]
 fn lagging_replica_catches_up_after_compaction() {
     block_on(async {
-        let mut servers = Server::three_with(&["--snapshot-count", "20"]);
+        let mut servers = Server::three_with_elections(&["--snapshot-count", "20"]);
         put(&servers, 0, "first").await;
         let away = (leader(&servers).await + 1) % 3;
         servers[away].kill();
@@ -162,7 +159,7 @@ fn initial_members_wait_for_each_other() {
     let witness = [full[0], full[1], "--witness"];
     // The invalid flag keeps the last member from starting.
     let late = [full[0], full[1], "--log-level", "invalid"];
-    let mut three = Server::group(&[&full, &witness, &late]);
+    let mut three = Server::cluster_with_elections(&[&full, &witness, &late]);
     let missing = format!("waiting for m2={}", three[2].flag("--listen-peer-urls"));
     for server in &mut three[..2] {
         until("the reason", || server.logged().contains(&missing));

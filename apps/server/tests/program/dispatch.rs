@@ -10,7 +10,7 @@ use tonic::codegen::Service;
 
 use crate::bound::{BOUND, block_on};
 use crate::common::skipped::skipped;
-use crate::common::{Server, free_port};
+use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
 use crate::ctl::{ctl, soon, text, until};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -203,7 +203,7 @@ fn each_port_serves_only_its_own_endpoints() {
 
 #[test]
 fn witness_restricts_its_ports_like_other_members() {
-    let mut three = Server::two_and_a_witness();
+    let mut three = Server::cluster(TWO_AND_A_WITNESS);
     let (witness, metrics) = (&mut three[2], format!("127.0.0.1:{}", free_port()));
     witness.kill();
     witness.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));

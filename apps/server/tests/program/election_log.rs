@@ -11,7 +11,7 @@ use crate::flushed::strace;
 
 #[test]
 fn logs_explain_election_caused_by_slow_sync() {
-    let servers = Server::three();
+    let servers = Server::three_with_elections(&[]);
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }

@@ -94,7 +94,7 @@ fn witness_reports_expiry_of_generated_certificates() {
     let url = format!("http://{address}");
     let full = ["--initial-witnesses=m1", "--peer-auto-tls"];
     let more = ["--witness", "--auto-tls", "--listen-metrics-urls", &url];
-    let _servers = Server::group(&[&full, &[&full[..], &more].concat()]);
+    let _servers = Server::cluster_with_elections(&[&full, &[&full[..], &more].concat()]);
     let made = ["--auto-tls", "--peer-auto-tls"].map(|flag| (flag.to_owned(), vec![year(4096)]));
     assert_eq!(ends(&address), made.into());
 }

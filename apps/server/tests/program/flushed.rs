@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::PutRequest;
 
 use crate::bound::block_on;
 use crate::common::skipped::skipped;
-use crate::common::{Server, disable_elections, free_url};
+use crate::common::{Server, free_url};
 use crate::ctl::soon;
 use crate::fixtures::PROGRAM;
 
@@ -91,7 +91,6 @@ fn p24_write_is_synced_on_majority_before_acknowledgment() {
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }
-    block_on(async { disable_elections(servers.iter().map(Server::client)).await });
     let tracers: Vec<Child> = servers.iter().map_while(trace).collect();
     if tracers.len() < servers.len() {
         return skipped("strace is not installed, or tracing is not permitted");

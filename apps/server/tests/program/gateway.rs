@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::bound;
 use crate::common::skipped::skipped;
-use crate::common::{Server, TIMEOUT, http};
+use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, http};
 
 /// A response that is being read.
 struct HttpResponse {
@@ -287,7 +287,7 @@ fn malformed_requests_are_rejected() {
 
 #[test]
 fn witness_redirects_clients_to_other_members() {
-    let three = Server::two_and_a_witness();
+    let three = Server::cluster(TWO_AND_A_WITNESS);
     let witness = &three[2];
     bound::block_on(witness.channel());
     let mut answer = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);

@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Store, encode};
 
-use crate::common::{Server, http};
+use crate::common::{Server, TWO_AND_A_WITNESS, http};
 use crate::ctl::{ctl, members, soon, until};
 use crate::fixtures::Disk;
 
@@ -21,7 +21,7 @@ const REPAIRED: &str = "repair finished after";
 
 /// Starts three servers, writes a key, and waits until each server has written its member file.
 fn three(flags: &[&str]) -> Vec<Server> {
-    let three = Server::three_with(flags);
+    let three = Server::three_with_elections(flags);
     soon(&three[0].client_url, &["put", "key", VALUE]);
     let has_mark = |server: &Server| data(server).with_extension("member").exists();
     until("all member files", || three.iter().all(has_mark));
@@ -271,7 +271,7 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
 /// member's new data directory.
 #[test]
 fn replaced_member_gets_vote_from_member_that_was_offline() {
-    let mut five = Server::group(&[&[][..]; 5]);
+    let mut five = Server::cluster_with_elections(&[&[][..]; 5]);
     let first = five[0].client_url.clone();
     soon(&first, &["put", "key", VALUE]);
     for server in &five {
@@ -358,7 +358,7 @@ fn running_member_heals_after_its_store_is_deleted() {
 
 #[test]
 fn running_witness_heals_after_its_directory_is_removed() {
-    let three = Server::two_and_a_witness();
+    let three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     soon(&three[0].client_url, &["put", "key", VALUE]);
     let directory = data(&three[2]);
     until("its member file", || {

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
 use crate::common::authority::Authority;
-use crate::common::{Server, TIMEOUT, TestDir, disable_elections, free_port, http, when_available};
+use crate::common::{Server, TIMEOUT, TestDir, free_port, http, when_available};
 use crate::ctl::until;
 use crate::hostile::*;
 
@@ -360,7 +360,6 @@ fn lagging_member_enforces_newly_enabled_authentication() {
     let three = Server::three();
     block_on(async {
         let [near, far] = [three[0].channel().await, three[1].channel().await];
-        disable_elections(three.iter().map(Server::client)).await;
         fill(&near, 1).await;
         let status = three[0]
             .client()

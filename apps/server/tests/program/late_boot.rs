@@ -9,7 +9,7 @@ use littleraft_api::etcdserverpb::PutRequest;
 use tonic::Code;
 
 use crate::bound::{BOUND, block_on};
-use crate::common::{Server, TestDir, http};
+use crate::common::{Server, TWO_AND_A_WITNESS, TestDir, http};
 use crate::ctl::{soon, text, until};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ fn await_member_files(servers: &[Server]) {
 fn stopped_with_compacted_logs() -> Vec<Server> {
     let election = format!("--election-timeout={}", ELECTION_TIMEOUT.as_millis());
     let mut three =
-        Server::three_with(&["--snapshot-count=1", "--heartbeat-interval=10", &election]);
+        Server::three_with_elections(&["--snapshot-count=1", "--heartbeat-interval=10", &election]);
     await_member_files(&three);
     // A server persists its store when it stops, and compacts its log only up to that point.
     for round in 0..3 {
@@ -108,7 +108,7 @@ fn member_without_a_store_waits_for_its_peers() {
 
 #[test]
 fn witness_with_a_corrupt_log_waits_and_stops_on_a_signal() {
-    let mut three = Server::two_and_a_witness();
+    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     await_member_files(&three);
     until("the witness", || three[2].is_ready());
     three.iter_mut().for_each(Server::kill);

@@ -151,7 +151,7 @@ fn lost_lock_terminates_command() {
 
 #[test]
 fn keep_alive_survives_server_failure() {
-    let mut servers = Server::three();
+    let mut servers = Server::three_with_elections(&[]);
     let urls: Vec<&str> = servers
         .iter()
         .map(|server| server.client_url.as_str())

@@ -21,7 +21,7 @@ impl Server {
 
 #[test]
 fn server_without_quorum_is_live_but_not_ready() {
-    let mut servers = Server::three();
+    let mut servers = Server::three_with_elections(&[]);
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);
     }

@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 
-use crate::bound::block_on;
-use crate::common::{Server, disable_elections, free_port, free_url};
+use crate::common::{SHORT_ELECTION, Server, free_port, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text, until};
 
 fn endpoints(servers: &[&Server]) -> String {
@@ -49,7 +48,7 @@ fn ended(server: &mut Server) -> Option<i32> {
 #[test]
 fn member_is_added_catches_up_and_is_removed() {
     // A joining server does not need the cluster token.
-    let three = Server::three_with(&["--initial-cluster-token", "own"]);
+    let three = Server::three_with_elections(&["--initial-cluster-token", "own"]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     for n in 0..20 {
         soon(&all, &["put", &format!("key{n}"), "x"]);
@@ -72,7 +71,8 @@ fn member_is_added_catches_up_and_is_removed() {
     assert_eq!(unstarted[1..3], ["unstarted", ""]);
     // `member list` shows the new member's name only after that member has started. Start it with
     // the flags that `member add` printed.
-    let mut four = Server::joining("four", &peer, &cluster, &[]);
+    // A member learns of its removal when its election timeout expires.
+    let mut four = Server::joining("four", &peer, &cluster, &SHORT_ELECTION);
     until("the new member to become a voter", || is_voter(&all, &peer));
     assert_eq!(soon(&four.client_url, &["get", "key7"]), "key7\nx\n");
     let listed = row(&four.client_url, &peer).expect("member should be listed");
@@ -146,7 +146,7 @@ fn member_restarts_without_bootstrap_flags() {
 /// it can obtain the leader's address only from the leader itself.
 #[test]
 fn returning_member_follows_leader_added_in_its_absence() {
-    let mut three = Server::three();
+    let mut three = Server::three_with_elections(&[]);
     let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     until("all members to publish their URLs", || {
@@ -172,7 +172,7 @@ fn returning_member_follows_leader_added_in_its_absence() {
 
 #[test]
 fn initial_member_with_lost_disk_is_replaced_at_same_address() {
-    let mut three = Server::three();
+    let mut three = Server::three_with_elections(&[]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     let peer = three[2].flag("--listen-peer-urls");
@@ -218,7 +218,6 @@ fn promote_move_leader_and_update_peer_url() {
 
     let servers = [&three[0], &three[1], &three[2], &four];
     let all = endpoints(&servers);
-    block_on(async { disable_elections(servers.map(Server::client)).await });
     let from = leader(&all).expect("cluster should have a leader");
     let moved = soon(&all, &["move-leader", &id]);
     assert_eq!(
@@ -255,7 +254,7 @@ fn promote_move_leader_and_update_peer_url() {
 
 #[test]
 fn priority_moves_leadership() {
-    let three = Server::three();
+    let three = Server::three_with_elections(&[]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     soon(&all, &["put", "key", "x"]);
     let first = leader(&all);
@@ -278,7 +277,7 @@ fn priority_moves_leadership() {
 
 #[test]
 fn timing_change_applies_to_all_members() {
-    let three = Server::three();
+    let three = Server::three_with_elections(&[]);
     let all = endpoints(&three.iter().collect::<Vec<_>>());
     let first = soon(&all, &["timing", "get"]);
     assert!(
@@ -308,7 +307,7 @@ fn timing_change_applies_to_all_members() {
 /// None of these commands changes anything.
 #[test]
 fn invalid_arguments_are_reported() {
-    let server = Server::ours();
+    let server = Server::ours_with(&["--election-timeout=400"]);
     let all = endpoints(&[&server]);
     soon(&all, &["put", "key", "x"]);
     until("the member to publish its URL", || {
@@ -437,7 +436,7 @@ fn invalid_arguments_are_reported() {
 /// therefore be removed, but a member that is needed for the quorum cannot.
 #[test]
 fn removal_that_would_lose_quorum_is_rejected() {
-    let mut three = Server::three();
+    let mut three = Server::three_with_elections(&[]);
     let all = endpoints(&[&three[0], &three[1]]);
     soon(&all, &["put", "key", "x"]);
     until("all members to publish their URLs", || {
@@ -528,7 +527,7 @@ fn member_joins_through_one_peer_and_changes_address() {
 /// Moves a member with `member update`, and passes the cluster's first member and the old peer URL
 /// to `start`.
 fn reuse_old_address(start: impl Fn(&Server, &str) -> Server) {
-    let mut three = Server::three();
+    let mut three = Server::three_with_elections(&[]);
     let all = endpoints(&[&three[0], &three[1]]);
     soon(&all, &["put", "key", "x"]);
     let (old, new) = (three[2].flag("--listen-peer-urls"), free_url());

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::bound;
 use crate::common::skipped::skipped;
-use crate::common::{Server, TIMEOUT, free_url, http};
+use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
 use crate::ctl::{soon, until};
 
 /// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
@@ -219,7 +219,7 @@ fn key_count_excludes_old_versions_and_deleted_keys() {
 
 #[test]
 fn witness_exports_log_metrics_but_no_store_metrics() {
-    let group = Server::two_and_a_witness();
+    let group = Server::cluster(TWO_AND_A_WITNESS);
     let page = bound::block_on(async {
         drop(group[2].channel().await);
         loop {

@@ -121,7 +121,7 @@ fn seeded(servers: Vec<Server>) -> Vec<Server> {
 }
 
 fn three() -> Vec<Server> {
-    seeded(Server::three_with(&TIMING))
+    seeded(Server::three_with_elections(&TIMING))
 }
 
 /// Starts a server that joins the cluster of `member`.
@@ -307,7 +307,7 @@ fn member_with_another_token_takes_no_id() {
 /// offline while it was removed and added again.
 #[test]
 fn member_added_again_with_its_original_flags_can_be_elected() {
-    let mut five = seeded(Server::group(&[&TIMING[..]; 5]));
+    let mut five = seeded(Server::cluster_with_elections(&[&TIMING[..]; 5]));
     let url = peer_url(&five[1]);
     let id = id_at(&five[0], &url).expect("member should be listed");
     five[4].kill();
@@ -343,7 +343,7 @@ fn replaced_volume_stops_until_it_is_wiped() {
 
 #[test]
 fn wiped_member_rejoins_without_self_healing() {
-    let mut three = Server::three_with(&["--self-healing=false"]);
+    let mut three = Server::three_with_elections(&["--self-healing=false"]);
     put(&three[0], "key");
     await_voters(&three[2], 3);
     detach_volume(&mut three[2]);

@@ -109,7 +109,9 @@ impl Site {
     /// Starts three members with these flags, and puts a key with our own client.
     fn three_agree(&self, more: &[&str]) {
         let flags = self.flags(more);
-        let three = Server::three_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
+        // The client that disables elections has no certificate.
+        let three =
+            Server::three_with_elections(&flags.iter().map(String::as_str).collect::<Vec<_>>());
         let put = [
             format!("--cacert={}", self.authority.certificate().display()),
             format!("--cert={}", self.own.certificate.display()),

@@ -171,7 +171,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
 /// The token must be invalid even before its signer has published a new signing key.
 #[test]
 fn tokens_are_invalid_in_restored_cluster() {
-    let mut three = Server::three_with(&CHEAP_PASSWORDS);
+    let mut three = Server::three_with_elections(&CHEAP_PASSWORDS);
     enable_users(&three[0]);
     let token = log_in(&three[2]);
     let folder = TestDir::new();

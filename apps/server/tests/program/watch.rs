@@ -441,7 +441,7 @@ fn large_revision_is_fragmented_if_allowed() {
 
 #[test]
 fn require_leader_watch_opens_during_an_election() {
-    let mut servers = Server::three_with(&["--election-timeout=3000"]);
+    let mut servers = Server::three_with_elections(&["--election-timeout=3000"]);
     soon(&servers[0].client_url, &["put", "key", "x"]);
     servers[1..].iter_mut().for_each(Server::kill);
     until("the member to lose its leader", || {
@@ -457,7 +457,7 @@ fn require_leader_watch_opens_during_an_election() {
 
 #[test]
 fn require_leader_watch_ends_without_leader() {
-    let mut servers = Server::three();
+    let mut servers = Server::three_with_elections(&[]);
     soon(&servers[0].client_url, &["put", "key", "x"]);
     block_on(async {
         let first = || RequestUnion::CreateRequest(watch("key", "", 0));

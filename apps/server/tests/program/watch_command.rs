@@ -87,7 +87,7 @@ fn output_matches_etcdctl() {
 
 #[test]
 fn watch_resumes_on_another_server() {
-    let mut servers = Server::three();
+    let mut servers = Server::three_with_elections(&[]);
     let folder = TestDir::new();
     let urls: Vec<String> = servers
         .iter()

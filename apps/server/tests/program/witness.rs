@@ -9,7 +9,7 @@ use littleraft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
 use crate::bound::{block_on, output};
-use crate::common::{Server, TIMEOUT, disable_elections, free_url};
+use crate::common::{SHORT_ELECTION, Server, TIMEOUT, TWO_AND_A_WITNESS, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text};
 
 const WITNESS: usize = 2;
@@ -98,7 +98,7 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
 /// entries.
 #[test]
 fn witness_lets_either_full_replica_fail() {
-    let mut three = Server::two_and_a_witness();
+    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     let (mut written, value) = (0, "x".repeat(10_000));
     let keys = |from: usize| (from..from + 10).map(|number| format!("key{number}"));
     for _ in 0..4 {
@@ -127,7 +127,7 @@ fn witness_lets_either_full_replica_fail() {
 
 #[test]
 fn witness_uses_little_disk_space() {
-    let three = Server::two_and_a_witness();
+    let three = Server::cluster(TWO_AND_A_WITNESS);
     let leads = leader(&three);
     let keys = (0..300).map(|number| format!("key{}", number % 10));
     put_all(&three[leads], keys, &"x".repeat(100_000));
@@ -151,8 +151,7 @@ fn witness_uses_little_disk_space() {
 
 #[test]
 fn witness_identifies_itself_and_redirects_clients() {
-    let three = Server::two_and_a_witness();
-    block_on(async { disable_elections(three[..WITNESS].iter().map(Server::client)).await });
+    let three = Server::cluster(TWO_AND_A_WITNESS);
     let leads = leader(&three);
     let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
     let follows = until("the witness to know the leader", || {
@@ -205,7 +204,8 @@ fn witness_joins_and_leaves() {
         let peer = free_url();
         let add = ["member", "add", name, "--peer-urls", &peer];
         let added = soon(&first.client_url, &[&add[..], flags].concat());
-        let joined = Server::joining(name, &peer, &members, flags);
+        // A member learns of its removal when its election timeout expires.
+        let joined = Server::joining(name, &peer, &members, &[flags, &SHORT_ELECTION].concat());
         until("the new member to become a voter", || {
             let rows = soon(&first.client_url, &["member", "list"]);
             let is_it = |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
@@ -243,7 +243,7 @@ fn witness_joins_and_leaves() {
 /// of a full replica.
 #[test]
 fn data_directory_cannot_switch_between_witness_and_full() {
-    let mut three = Server::two_and_a_witness();
+    let mut three = Server::cluster(TWO_AND_A_WITNESS);
     leader(&three);
     let dirs = [0, WITNESS].map(|n| three[n].flag("--data-dir"));
     three[0].kill();
@@ -290,7 +290,7 @@ fn member_started_as_wrong_kind_reports_mismatch() {
 
 #[test]
 fn wiped_witness_is_ready_only_once_it_votes() {
-    let mut three = Server::two_and_a_witness();
+    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     put_all(&three[0], ["key1".into()], "x");
     let data_dir = three[WITNESS].flag("--data-dir").to_owned();
     let member_file = format!("{data_dir}.member");

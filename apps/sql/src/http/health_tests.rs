@@ -46,8 +46,6 @@ fn leader_with_a_stalled_state_machine_is_not_ready() {
 #[test]
 fn follower_is_ready_only_if_it_can_forward_requests() {
     let pair = Pair::start();
-    // If the stalled follower became the leader, neither replica would be ready.
-    pair.disable_elections();
     let (leader, follower) = pair.roles();
     let health = |member: &Member| {
         let request = Request::get("/health").body(Body::empty()).unwrap();

@@ -87,7 +87,6 @@ fn check_failover(
 ) {
     eventually(|| {
         let cluster = Intercepted::start();
-        cluster.pair.disable_elections();
         let (leader, follower) = cluster.pair.roles();
         cluster.run(async {
             let mut request = cluster.forward(follower, "POST", "/v2/pipeline").await;
@@ -147,6 +146,8 @@ fn forwarded_requests_fail_on_a_partitioned_follower() {
         let roles = (leader.api.id == replica.id()).then_some((leader, follower));
         roles.ok_or_else(|| "the learner is still the leader".to_owned())
     });
+    // The follower detects its isolation after several election timeouts.
+    cluster.pair.set_election_timeout(Duration::from_secs(1));
     cluster.run(async {
         let statement = cluster.forward(follower, "POST", "/v2/pipeline").await;
         let upload = cluster.forward(follower, "PUT", "/file").await;

@@ -45,17 +45,19 @@ impl Pair {
             let second = scope.spawn(|| start(2));
             [start(1), second.join().unwrap()]
         });
-        Self {
+        let pair = Self {
             members,
             runtime,
             _dir: dir,
-        }
+        };
+        // A busy host must not cause elections.
+        pair.set_election_timeout(Duration::from_secs(30));
+        pair
     }
 
-    /// Sets a long election timeout, so that a busy host does not cause elections.
-    pub fn disable_elections(&self) {
+    pub fn set_election_timeout(&self, election: Duration) {
         let timing = Timing {
-            election: Duration::from_secs(30),
+            election,
             ..Timing::default()
         };
         for Member { api, .. } in &self.members {

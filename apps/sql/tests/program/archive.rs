@@ -50,7 +50,6 @@ fn rejection(sql: &Program, path: &str, moment: &str) -> String {
 fn cluster_is_restored_to_before_a_mistake() {
     let cluster = Archived::new(SQL, 3);
     let sql = cluster.start(&[]);
-    cluster.disable_elections();
     create(&sql[0], "ada");
     let before = cluster.moment();
     run(&sql[1], "ada", "UPDATE t SET x = 'wrong'");
@@ -59,7 +58,6 @@ fn cluster_is_restored_to_before_a_mistake() {
 
     cluster.restore(&before);
     let sql = cluster.start(&[]);
-    cluster.disable_elections();
     run(&sql[2], "ada", "INSERT INTO t VALUES ('new')");
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
@@ -200,10 +198,8 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
 fn wiped_cluster_logs_a_working_restore_command() {
     let cluster = Archived::new(SQL, 3);
     let sql = cluster.start(&[]);
-    cluster.disable_elections();
     create(&sql[0], "ada");
     let sql = cluster.lose_all_disks(sql);
-    cluster.disable_elections();
     run(&sql[1], "ada", "INSERT INTO t VALUES ('new')");
     for replica in &sql {
         assert_eq!(rows(replica, "ada"), "old,new");

@@ -27,7 +27,7 @@ fn write(client: &Connector, sql: &Program) -> Result<(), String> {
 
 #[test]
 fn requests_are_forwarded_with_peer_certificates() {
-    let cluster = Archived::new(SQL, 2);
+    let cluster = Archived::new(SQL, 2).with_elections();
     let dir = cluster.path("");
     tls::generate(&dir, &["peer", "server", "client"]);
     let replicas = cluster.serve(&[&PEER[..], &SERVER, &["--trusted-ca-file=client.pem"]].concat());
@@ -57,8 +57,6 @@ fn sigterm_completes_a_slow_request_without_blocking_the_cluster() {
 fn terminate_leader_during_slow_request() -> Result<(), String> {
     let cluster = Archived::new(SQL, 3);
     let mut replicas = cluster.serve(&[]);
-    // The leader attempts only one transfer, which expires after an election timeout.
-    cluster.disable_elections();
     eventually(|| cluster.run(&["move-leader", "1"]));
     let mut leader = replicas.remove(0);
     eventually(|| write(&Connector::default(), &leader));
@@ -106,7 +104,7 @@ fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
 
 #[test]
 fn tokens_are_required_only_once_all_replicas_have_one() {
-    let cluster = Archived::new(SQL, 2);
+    let cluster = Archived::new(SQL, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     eventually(|| write(&Connector::default(), &replicas[0]));
     fs::write(cluster.path("tokens"), "secret").unwrap();

@@ -1,11 +1,12 @@
 //! Backoff, shutdown, and the followers' view of the archive.
 
+use littleraft::config::Timing;
 use littleraft::status::State;
 
 use super::store::Fault;
 use super::*;
 
-/// Starts two replicas, and returns them with the leader first.
+/// Starts two replicas, disables elections, and returns them with the leader first.
 fn leader_and_follower() -> [Replica<List>; 2] {
     let hub = MemoryCluster::new();
     let mut replicas = [1, 2].map(|id| {
@@ -14,23 +15,18 @@ fn leader_and_follower() -> [Replica<List>; 2] {
         let started = builder.config(config()).start(List::default);
         started.expect("start")
     });
+    let long = Timing {
+        election: TIMEOUT,
+        ..Timing::default()
+    };
+    for replica in &replicas {
+        until("the long timeout", || {
+            replica.set_timing(long).wait().is_ok()
+        });
+    }
     replicas[0].propose("first".into()).wait().expect("propose");
     replicas.sort_by_key(|replica| replica.status().state != State::Leader);
     replicas
-}
-
-/// Waits for a condition that can only become true while `leader` is the leader. If an overloaded
-/// host causes an election in the meantime, leadership is transferred back to `leader`.
-fn while_leading(
-    leader: &Replica<List>,
-    other: &Replica<List>,
-    what: &str,
-    holds: impl Fn() -> bool,
-) {
-    until(what, || {
-        let leads = leader.status().state == State::Leader;
-        (leads || other.transfer_leadership(Some(leader.id())).wait().is_ok()) && holds()
-    });
 }
 
 #[test]
@@ -56,9 +52,7 @@ fn stop_archives_the_last_write_without_a_quorum() {
     let (_, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let leader = Member::of(leader, &archive, LAZY);
-    while_leading(&leader.replica, &follower, "a flush", || {
-        leader.archiver.flush(Duration::from_secs(1))
-    });
+    until("a flush", || leader.archiver.flush(Duration::from_secs(1)));
     leader.write("last");
     let all = leader.list();
     follower.stop().wait().expect("stop");
@@ -84,7 +78,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
         (Some(&archive), false),
     ] {
         let _archiver = target.map(start);
-        while_leading(&leader, &follower.replica, "the follower's report", || {
+        until("the follower's report", || {
             follower.write("write");
             let status = follower.archiver.status();
             let names_url = status
@@ -129,12 +123,12 @@ fn former_leader_archives_its_last_write_when_it_stops() {
     let (_, archive) = archive();
     let [leader, successor] = leader_and_follower();
     let old = Member::of(leader, &archive, LAZY);
-    while_leading(&old.replica, &successor, "a flush", || {
-        old.archiver.flush(Duration::from_secs(1))
-    });
+    until("a flush", || old.archiver.flush(Duration::from_secs(1)));
     old.write("last");
     let all = old.list();
-    while_leading(&successor, &old.replica, "the leadership transfer", || {
+    let transfer = old.replica.transfer_leadership(Some(successor.id()));
+    transfer.wait().expect("transfer");
+    until("the leadership transfer", || {
         !old.archiver.status().is_writer
     });
     successor.stop().wait().expect("stop");
@@ -150,13 +144,11 @@ fn new_leader_without_a_quorum_continues_the_history_when_it_stops() {
     let (store, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let first = archive.write(&leader, LAZY).expect("start");
-    while_leading(&leader, &follower, "a flush", || {
-        first.flush(Duration::from_secs(1))
-    });
+    until("a flush", || first.flush(Duration::from_secs(1)));
     drop(first);
     store.fail(Fault::Offline);
     let new = Member::of(leader, &archive, LAZY);
-    while_leading(&new.replica, &follower, "a failed takeover", || {
+    until("a failed takeover", || {
         new.archiver.status().error.is_some()
     });
     new.write("last");

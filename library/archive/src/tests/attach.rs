@@ -89,6 +89,7 @@ fn wiped_member_rejoins_peers_that_start_later() {
             let builder = Replica::builder(id)
                 .members([(1, "a:1"), (2, "b:1"), (3, "c:1")])
                 .cluster(hub.link(id))
+                .config(config())
                 .data_dir(dir.path().join(format!("{id}-{disk}")));
             let builder = archive.attach(builder, String::new);
             builder.start(List::default).unwrap()

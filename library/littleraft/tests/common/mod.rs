@@ -62,7 +62,7 @@ fn omit_backtraces_of_injected_panics() {
 }
 
 /// Returns the timing for tests in which replicas must detect a failure or restart. Other tests use
-/// [`TestCluster::stable`].
+/// [`TestCluster::new`].
 pub fn timing() -> Timing {
     timing_with_election(Duration::from_millis(500))
 }
@@ -240,11 +240,27 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
+    /// Starts a cluster whose leader changes only by a leadership transfer.
     pub fn new(count: u64) -> Self {
         Self::with(count, |builder| builder)
     }
 
+    /// Like [`new`](Self::new), with changes to each builder.
     pub fn with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
+        let cluster = Self::with_elections(count, adjust);
+        // A sole voter never loses its leadership.
+        if count > 1 {
+            cluster.disable_elections();
+        }
+        cluster
+    }
+
+    /// Starts a cluster for a test that needs an election timeout to expire, for example so that a
+    /// follower learns of its removal. On a busy host, its leader can change at any time.
+    pub fn with_elections(
+        count: u64,
+        adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
+    ) -> Self {
         let mut cluster = Self {
             hub: MemoryCluster::new(),
             storages: (0..count).map(|_| MemoryStorage::new()).collect(),
@@ -255,17 +271,6 @@ impl TestCluster {
             cluster.start_with(id, Journal::default(), &adjust);
         }
         cluster.running().for_each(await_entry);
-        cluster
-    }
-
-    /// Starts a cluster whose leader changes only by a leadership transfer.
-    pub fn stable(count: u64) -> Self {
-        Self::stable_with(count, |builder| builder)
-    }
-
-    pub fn stable_with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
-        let cluster = Self::with(count, |builder| adjust(builder).timing(short_timing()));
-        cluster.disable_elections();
         cluster
     }
 

@@ -8,7 +8,7 @@ use crate::common::{TestCluster, outcome, test_config, until};
 
 #[test]
 fn follower_exports_applied_commands_in_order() {
-    let cluster = TestCluster::stable(3);
+    let cluster = TestCluster::new(3);
     let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
     let propose = |number: usize| {
         // These commands are large enough to require several exports.

@@ -50,7 +50,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
 
 #[test]
 fn deposed_leader_is_notified_and_fenced() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::with_elections(3, |builder| builder);
     let (old, leadership) = until("a leader applies a command", || {
         let id = cluster.leader();
         let leadership = cluster.at(id).leadership();

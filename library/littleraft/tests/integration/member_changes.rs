@@ -34,7 +34,7 @@ fn history(storage: &MemoryStorage) -> Vec<Membership> {
 
 #[test]
 fn replacement_swaps_voters_in_one_step() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::with_elections(3, |builder| builder);
     let (leader, old) = (test_cluster.leader(), test_cluster.follower());
     let new = joining(&test_cluster, 4);
     let change = MemberChange::new().replace(old, 4, "4");
@@ -104,7 +104,7 @@ fn status_reports_whether_the_others_form_a_majority() {
 
 #[test]
 fn follower_can_remove_itself() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::with_elections(3, |builder| builder);
     let follower = test_cluster.follower();
     let away = MemberChange::new().remove(follower);
     let left = reduce_voters(test_cluster.at(follower), away);

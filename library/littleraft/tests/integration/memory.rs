@@ -12,7 +12,7 @@ use crate::common::{Journal, TestCluster, outcome, response, test_config, until}
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
-    let cluster = TestCluster::stable(3);
+    let cluster = TestCluster::new(3);
     for id in 1..=3 {
         let length = outcome(cluster.at(id).propose(format!("from {id}").into()))
             .expect("proposal should succeed");
@@ -36,7 +36,7 @@ fn single_replica_is_a_majority() {
 
 #[test]
 fn cluster_survives_failover_and_old_leader_rejoins() {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = TestCluster::with_elections(3, |builder| builder);
     let leader = cluster.leader();
     assert_eq!(outcome(cluster.at(leader).propose("before".into())), Ok(1));
     cluster.kill(leader);
@@ -52,7 +52,7 @@ fn cluster_survives_failover_and_old_leader_rejoins() {
 
 #[test]
 fn leadership_transfer_is_visible_in_status() {
-    let cluster = TestCluster::stable(3);
+    let cluster = TestCluster::new(3);
     let leader = cluster.leader();
     let mut seen = 0;
     let mut next = || {
@@ -92,7 +92,7 @@ fn leadership_transfer_is_visible_in_status() {
 
 #[test]
 fn transfer_without_target_picks_another_voter() {
-    let cluster = TestCluster::stable(3);
+    let cluster = TestCluster::new(3);
     let leader = cluster.leader();
     let to_itself = cluster.at(leader).transfer_leadership(Some(leader.into()));
     assert_eq!(outcome(to_itself), Ok(ReplicaId(leader)));
@@ -140,7 +140,7 @@ fn snapshot_transfer_respects_rate_limit() {
             config.snapshot_rate = Some(500_000);
         }))
     };
-    let mut cluster = TestCluster::with(3, slowly);
+    let mut cluster = TestCluster::with_elections(3, slowly);
     let straggler = cluster.follower();
     cluster.kill(straggler);
     let leader = cluster.leader();
@@ -171,7 +171,7 @@ fn snapshot_transfer_respects_rate_limit() {
 
 #[test]
 fn proposal_for_other_term_is_not_applied() {
-    let cluster = TestCluster::stable(3);
+    let cluster = TestCluster::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let current = cluster.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {

@@ -16,7 +16,7 @@ fn timeout(time: Duration) -> ProposeOptions {
 
 #[test]
 fn command_without_leader_times_out() {
-    let cluster = TestCluster::new(3);
+    let cluster = TestCluster::with_elections(3, |builder| builder);
     let leader = cluster.leader();
     let first = outcome(
         cluster

@@ -20,7 +20,9 @@ use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::{TIMEOUT, TestCluster, outcome, stop, test_config, timing, until};
+use crate::common::{
+    TIMEOUT, TestCluster, outcome, stop, test_builder, test_config, timing, until,
+};
 
 /// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
@@ -110,7 +112,7 @@ impl DurableStateMachine for Streaming {
 }
 
 fn builder<M: RawStateMachine>(hub: &MemoryCluster, id: u64, size: u64) -> Builder<M> {
-    Replica::builder(id)
+    test_builder(id)
         .members((1..=size).map(|id| (id, id.to_string())))
         .timing(timing())
         .storage(MemoryStorage::new())

@@ -42,7 +42,7 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
 fn read_at_twice_the_capacity() -> Result<(), String> {
     const COST: Duration = Duration::from_millis(10);
     let timeout = Duration::from_secs(5);
-    let cluster = TestCluster::stable_with(1, |it| {
+    let cluster = TestCluster::with(1, |it| {
         it.config(test_config(|config| config.timeout = timeout))
     });
     let replica = cluster.at(cluster.leader());

@@ -8,12 +8,12 @@ use littleraft::config::Timing;
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, test_config, until};
+use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, test_config, timing, until};
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
     // The last read waits for this timeout.
-    let test_cluster = TestCluster::stable_with(3, |builder| {
+    let test_cluster = TestCluster::with(3, |builder| {
         builder.config(test_config(|config| {
             config.timeout = Duration::from_secs(5)
         }))
@@ -50,6 +50,8 @@ fn any_replica_can_query_the_leader() {
     let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
     assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
 
+    // An election is needed if the leader stops before it has transferred leadership.
+    outcome(test_cluster.at(follower).set_timing(timing())).expect("timing should be valid");
     test_cluster.kill(leader);
     // The query is first sent to the failed leader.
     let answer = outcome(test_cluster.at(follower).query_leader("who leads"))
@@ -108,7 +110,7 @@ fn lease_read_needs_no_round_trip() {
             (config.lease_duration, config.clock_drift) = (Some(longest), drift)
         }))
     };
-    let mut test_cluster = TestCluster::with(3, leases);
+    let mut test_cluster = TestCluster::with_elections(3, leases);
     let leader = until("a leader", || {
         let mut running = test_cluster.running();
         let leader =

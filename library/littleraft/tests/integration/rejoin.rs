@@ -56,7 +56,7 @@ fn first_proposal_of_a_wiped_member_succeeds() {
 
 #[test]
 fn wiped_member_rejoins_with_a_custom_storage_and_without_self_healing() {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = TestCluster::with_elections(3, |builder| builder);
     assert_eq!(outcome(cluster.at(1).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
     cluster.storages[2] = MemoryStorage::new();

@@ -26,7 +26,7 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn p56_retry_on_any_replica_returns_original_response() {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = TestCluster::with_elections(3, |builder| builder);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut session = session(cluster.at(follower));
     let (first, second) = (session.next_request_id(), session.next_request_id());

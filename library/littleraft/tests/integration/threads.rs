@@ -193,7 +193,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
 /// thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
-    let test_cluster = TestCluster::stable(3);
+    let test_cluster = TestCluster::new(3);
     let leader = test_cluster.at(test_cluster.leader());
     let mut replicas = test_cluster.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
@@ -241,7 +241,7 @@ fn oversized_command_is_rejected() {
 #[test]
 fn partitioned_leader_limits_uncommitted_bytes() {
     let max_bytes = 10_000;
-    let test_cluster = TestCluster::stable_with(3, |builder| {
+    let test_cluster = TestCluster::with(3, |builder| {
         builder.config(test_config(|config| config.uncommitted_bytes = max_bytes))
     });
     let leader = test_cluster.leader();
@@ -255,7 +255,7 @@ fn partitioned_leader_limits_uncommitted_bytes() {
 
 #[test]
 fn stop_fails_pending_requests_with_accurate_outcomes() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::with_elections(3, |builder| builder);
     let leader = test_cluster.leader();
     test_cluster.hub.isolate(leader);
     let in_the_log = test_cluster.at(leader).propose("in the log".into());
@@ -286,7 +286,7 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
 /// leader commits the entry, the proposer must still receive the response.
 #[test]
 fn p54_entry_committed_by_new_leader_gets_response() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = TestCluster::with_elections(3, |builder| builder);
     let old = test_cluster.leader();
     // Use a long election timeout, so that the leader does not step down before a follower has
     // received the next entry.
@@ -324,7 +324,7 @@ fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
 
 #[test]
 fn forwarded_proposals_each_get_their_own_response() {
-    let test_cluster = TestCluster::stable(3);
+    let test_cluster = TestCluster::new(3);
     let leader = test_cluster.leader();
     let threads: Vec<_> = (1..=3)
         .flat_map(|id| [id, id])
@@ -406,7 +406,7 @@ fn failed_append_on_log_thread_stops_replica() {
 
 #[test]
 fn abandoned_pending_does_not_delay_others() {
-    let test_cluster = TestCluster::stable(3);
+    let test_cluster = TestCluster::new(3);
     let leader = test_cluster.leader();
     drop(test_cluster.at(leader).propose("dropped".into()));
     let pending = test_cluster.at(leader).propose("late".into());
@@ -419,7 +419,7 @@ fn abandoned_pending_does_not_delay_others() {
 
 /// Bootstraps a cluster of three, and restarts only its first member, on this transport.
 fn restart_without_peers(transport: impl Cluster) -> Replica<Journal> {
-    let mut test_cluster = TestCluster::new(3);
+    let mut test_cluster = TestCluster::with_elections(3, |builder| builder);
     (1..=3).for_each(|id| test_cluster.kill(id));
     let builder = test_cluster.builder(1).cluster(transport);
     builder

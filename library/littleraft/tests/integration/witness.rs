@@ -234,7 +234,7 @@ fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
 
 #[test]
 fn witness_joins_and_leaves() {
-    let cluster = TestCluster::new(2);
+    let cluster = TestCluster::with_elections(2, |builder| builder);
     let witness = joiner(WITNESS, &cluster)
         .start_witness()
         .expect("witness should start");

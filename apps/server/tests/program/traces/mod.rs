@@ -10,7 +10,7 @@ use tonic::{Request, Status};
 
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, disable_elections, free_port};
+use crate::common::{Server, free_port};
 use collector::{Collector, attribute};
 
 const ON: &str = "--enable-distributed-tracing";
@@ -51,7 +51,6 @@ async fn three(address: &str) -> Vec<Server> {
     for server in &servers {
         ready(server).await;
     }
-    disable_elections(servers.iter().map(Server::client)).await;
     let leader = leader(&servers).await;
     servers.swap(0, leader);
     servers
