@@ -1,4 +1,4 @@
-# Runs all checks on Linux, the tests of both workspaces on macOS, and the library's tests on Windows.
+# Runs `.ci/run` on Linux, the tests of both workspaces on macOS, and the library's tests on Windows.
 name: test
 on:
   push:
@@ -15,14 +15,12 @@ jobs:
     runs-on: ubuntu-24.04
     # The suites install Debian's packages, mount file systems and trace processes.
     container:
-      image: rust:bookworm
+      # The version is pinned, because a new one can add lints. Keep it the same in long.yml.
+      image: rust:1.95-bookworm
       options: --privileged --init
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-        with:
-          # The upgrade tests build earlier commits.
-          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version: stable
@@ -34,6 +32,9 @@ jobs:
   macos:
     runs-on: macos-15
     timeout-minutes: 60
+    env:
+      # This job uses the runner's stable Rust, whose new lints must not fail it.
+      RUSTFLAGS: --cap-lints=warn
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
@@ -43,6 +44,9 @@ jobs:
   windows:
     runs-on: windows-2025
     timeout-minutes: 60
+    env:
+      # This job uses the runner's stable Rust, whose new lints must not fail it.
+      RUSTFLAGS: --cap-lints=warn
     steps:
       # Tests compare their output with files in the repository, so keep the line endings.
       - run: git config --global core.autocrlf false

@@ -7,15 +7,6 @@ fn run(seed: u64) -> Report {
 }
 
 #[test]
-fn ten_seeds_pass() {
-    for seed in 1..=10 {
-        let report = run(seed);
-        assert_eq!(report.violation, None, "{report:?}");
-        assert!(report.committed > 0, "{report:?}");
-    }
-}
-
-#[test]
 fn seed_determines_the_run() {
     assert_eq!(run(3), run(3));
     assert_ne!(run(1).hash, run(2).hash);
@@ -24,10 +15,13 @@ fn seed_determines_the_run() {
 /// `--coverage` only enforces the listed points. As a unit test, this would compile the whole
 /// simulation a second time.
 #[test]
-fn all_coverage_points_are_listed() {
+fn seeds_pass_and_reach_only_listed_coverage_points() {
     let listed = Coverage::listed();
     for seed in 1..=20 {
-        for (name, _) in run(seed).coverage.counts() {
+        let report = run(seed);
+        assert_eq!(report.violation, None, "{report:?}");
+        assert!(report.committed > 0, "{report:?}");
+        for (name, _) in report.coverage.counts() {
             let is_listed = listed.counts().any(|(other, _)| other == name);
             assert!(is_listed, "{name:?} is not listed in REACHED");
         }
