@@ -234,7 +234,8 @@ impl Server {
         let is_full = |flags: &&&[&str]| !flags.contains(&"--witness");
         let full_count = flags.iter().take_while(is_full).count();
         let mut long = Vec::from_iter(flags.iter().map(|flags| with_default(flags, LONG_ELECTION)));
-        // One member needs a short timeout to start the first election.
+        // One member needs a short timeout to start the first election. Its request timeout
+        // therefore stays at 7 s.
         long[full_count - 1] = flags[full_count - 1].to_vec();
         let servers = Self::cluster_with_elections(&Vec::from_iter(long.iter().map(Vec::as_slice)));
         let clients = servers[..full_count].iter().map(Self::client);

@@ -163,6 +163,8 @@ fn forwarded_requests_fail_on_a_partitioned_follower() {
 #[test]
 fn import_stops_waiting_for_its_outcome_without_a_quorum() {
     let pair = Pair::start();
+    // If the follower becomes the leader, it steps down only after an election timeout.
+    pair.set_election_timeout(Duration::from_secs(1));
     let (leader, follower) = pair.roles();
     let service = Arc::clone(&follower.api.service);
     let (database, _) = service.find(DEFAULT).unwrap();
