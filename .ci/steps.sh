@@ -10,20 +10,24 @@ rm -rf "$logs"
 mkdir -p "$logs"
 touch "$logs/times"
 has_failed=false
+# The log of the step that is running.
+log=
 
 # step NAME COMMAND...: runs COMMAND, and then prints its output. The script continues if it fails.
 step() {
   local name=$1 TIMEFORMAT='%R %U %S' status
-  echo "==> $name (log: $logs/$name.log)"
+  log=$logs/$name.log
+  echo "==> $name (log: $log)"
   # Inside a condition or before `||`, Bash would ignore `set -e` in a function that is a step.
   # Descriptor 9 is the lock of the cache, which a leaked process must not keep.
   set +e
-  { time { (set -e && "${@:2}") </dev/null &>"$logs/$name.log" 9>&-; }; } 2>"$logs/time"
+  { time { (set -e && "${@:2}") </dev/null &>"$log" 9>&-; }; } 2>"$logs/time"
   status=$?
   set -e
   step_result=ok
   [ $status = 0 ] || { step_result=FAILED && has_failed=true; }
-  cat "$logs/$name.log"
+  cat "$log"
+  log=
   echo "==> $name: $step_result"
   echo "$name $(tail -n 1 "$logs/time") $step_result" >>"$logs/times"
 }
@@ -52,4 +56,10 @@ print_times() {
     { row($1, clock($2), clock($3 + $4), $5); cpu += $3 + $4 }
     END { row("total", clock(total), clock(cpu), "") }' "$logs/times"
 }
-trap 'print_times; stop_if_failed' EXIT
+
+finish() {
+  [ -z "$log" ] || { tail -n 50 "$log" && echo "==> interrupted"; }
+  print_times
+  stop_if_failed
+}
+trap finish EXIT

@@ -5,6 +5,9 @@ on:
   push:
     tags: ["v*"]
 permissions: {}
+env:
+  # The jobs use the runner's stable Rust, whose new lints must not fail them.
+  RUSTFLAGS: --cap-lints=warn
 
 jobs:
   packages:

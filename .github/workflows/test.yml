@@ -38,6 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
+      - run: cargo test --workspace --test machines
       - run: apps/run-tests
       - run: apps/run-tests --test load
 
@@ -52,3 +53,4 @@ jobs:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
       - run: cargo test --workspace --exclude littleraft-benches --exclude littleraft-demo --exclude littleraft-docs
+      - run: cargo test -p littleraft-sim --test machines
