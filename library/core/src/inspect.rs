@@ -225,6 +225,7 @@ impl Raft {
             leader.stalls.normalize(now);
             leader.priorities.normalize(now);
             for peer in leader.peers.values_mut() {
+                peer.catch_up.normalize(now);
                 peer.link.normalize(now);
                 peer.lease.normalize(now);
             }

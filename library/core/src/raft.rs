@@ -11,6 +11,7 @@ use crate::figure2::follower::FollowerState;
 use crate::figure2::leader::Leader;
 use crate::figure2::server::{Common, ServerState};
 use crate::message::Body;
+use crate::thesis::catch_up;
 use crate::thesis::reads::Reader;
 use crate::thesis::{queries, snapshot};
 use crate::{
@@ -202,7 +203,7 @@ impl Raft {
             leader.check_transfer(common);
             leader.resume_changes(common);
             leader.transfer_to_higher_priority(common);
-            leader.last_at_heartbeat = common.log.last().index;
+            catch_up::advance_rounds(common, &mut leader.peers);
             witness::update_compactions(common, &mut leader.peers);
             leader.handle_heartbeat_timeout(common);
         });

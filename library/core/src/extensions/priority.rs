@@ -24,13 +24,8 @@ impl Priorities {
     }
 
     /// Returns the voter with the highest priority above the leader's, if a transfer is due. The
-    /// voter must be healthy and have the entries up to `caught_up`.
-    pub(crate) fn take_successor(
-        &mut self,
-        common: &Common,
-        peers: &Peers,
-        caught_up: u64,
-    ) -> Option<ReplicaId> {
+    /// voter must be healthy and caught up.
+    pub(crate) fn take_successor(&mut self, common: &Common, peers: &Peers) -> Option<ReplicaId> {
         if common.now.monotonic < self.no_transfer_before {
             return None;
         }
@@ -42,7 +37,7 @@ impl Priorities {
             let is_ready = |peer: &Progress| {
                 could_take_over(common, id, peer)
                     && !peer.health.is_slow()
-                    && peer.match_index >= caught_up
+                    && peer.is_caught_up(common)
             };
             member.priority > own_priority && peers.get(&id).is_some_and(is_ready)
         };

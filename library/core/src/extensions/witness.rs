@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 use crate::figure2::leader::{Peers, member_value};
 use crate::figure2::server::Common;
 use crate::message::Body;
-use crate::thesis::membership::has_caught_up;
+use crate::thesis::catch_up::has_caught_up;
 use crate::thesis::snapshot;
-use crate::{EntryKind, LogId, MemberId, Membership, Proposal};
+use crate::{ChangeError, EntryKind, LogId, MemberId, Membership, Proposal};
 
 /// The index up to which a follower may discard its entries, which is zero unless it is a witness.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -36,9 +36,16 @@ pub(crate) fn update_compactions(common: &Common, peers: &mut Peers) {
     let members = common.membership();
     let durable = member_value(common, peers, common.log.durable(), |peer| peer.match_index);
     let kept_by_others = members.reached_by_enough_full_replicas(durable);
+    // The index does not overtake a full replica that has caught up. Under steady writes, a distant
+    // one would otherwise never count in `check_successor`.
+    let slowest = peers
+        .iter()
+        .filter(|(id, peer)| !members.is_witness(id.replica) && peer.is_caught_up(common))
+        .map(|(_, peer)| peer.match_index)
+        .fold(common.commit_index, u64::min);
     for (id, peer) in peers {
         if members.is_witness(id.replica) {
-            peer.compaction = Compaction(kept_by_others.min(common.commit_index));
+            peer.compaction = Compaction(kept_by_others.min(slowest.max(peer.compaction.0)));
         }
     }
 }
@@ -70,28 +77,33 @@ pub(crate) fn has_discarded_after(common: &Common, last: LogId) -> bool {
     common.config.witness && common.log.base().index > last.index
 }
 
-/// Returns whether enough full replicas would have all entries after a membership change. The check
-/// matters only if there are voting witnesses, because a witness may have discarded entries that
-/// other replicas lack.
+/// Checks that enough full replicas of `next` have caught up, and have the entries up to `index`.
+/// This matters only if there are voting witnesses, because a witness may have discarded entries
+/// that other replicas lack.
 ///
 /// Normally, two full replicas must have all entries. One is sufficient if the new membership has
 /// only one full replica, or if fewer than two full replicas had all entries before the change. The
 /// second exception allows a failed replica to be removed.
-pub(crate) fn has_possible_successor(
+pub(crate) fn check_successor(
     common: &Common,
     peers: &Peers,
     next: &Membership,
-    caught_up: u64,
-) -> bool {
+    index: u64,
+) -> Result<(), ChangeError> {
     let discarded = peers.values().map(|peer| peer.compaction.0);
-    let wanted = discarded.fold(caught_up, u64::max);
+    let discarded = discarded.max().unwrap_or(0);
     let full = |members: &Membership| -> Vec<MemberId> {
         let voters = members.voting_ids();
         voters.filter(|id| members.may_lead(*id)).collect()
     };
-    let is_ready = |id: &&MemberId| has_caught_up(common, peers, **id, wanted);
-    let count_ready = |full: &[MemberId]| full.iter().filter(is_ready).count();
+    let count_ready = |full: &[MemberId], index| {
+        let is_ready = |id: &&MemberId| has_caught_up(common, peers, **id, discarded.max(index));
+        full.iter().filter(is_ready).count()
+    };
     let (before, after) = (full(common.membership()), full(next));
-    let needed = after.len().min(count_ready(&before)).clamp(1, 2);
-    after.len() == next.voting_ids().count() || count_ready(&after) >= needed
+    let needed = after.len().min(count_ready(&before, 0)).clamp(1, 2);
+    if after.len() < next.voting_ids().count() && count_ready(&after, index) < needed {
+        return Err(ChangeError::NoEligibleLeader);
+    }
+    Ok(())
 }

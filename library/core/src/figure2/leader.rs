@@ -14,6 +14,7 @@ use crate::extensions::timeouts::{LateEntries, Link};
 use crate::extensions::witness::{self, Compaction};
 use crate::figure2::server::{Common, ServerState};
 use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
+use crate::thesis::catch_up::Round;
 use crate::thesis::membership::Probes;
 use crate::thesis::pipeline::Pipeline;
 use crate::thesis::proposals::{CommitNotice, Proposals};
@@ -26,8 +27,6 @@ pub(crate) struct Leader {
     pub(crate) peers: Peers,
     /// The index of the first entry of this term.
     pub(crate) term_start: u64,
-    /// The last log index at the previous heartbeat. A follower that has it counts as caught up.
-    pub(crate) last_at_heartbeat: u64,
 
     // Thesis and extensions.
     pub(crate) proposals: Proposals,
@@ -52,6 +51,7 @@ pub(crate) struct Progress {
 
     // Thesis and extensions.
     pub(crate) pipeline: Pipeline,
+    pub(crate) catch_up: Round,
     pub(crate) commit_notice: CommitNotice,
     /// The latest round of read confirmation that the follower has acknowledged.
     pub(crate) read_round: u64,
@@ -94,7 +94,6 @@ impl Leader {
         let mut leader = Self {
             peers: others.map(|id| (id, progress.clone())).collect(),
             term_start: last + 1,
-            last_at_heartbeat: last + 1,
             proposals: Proposals::new(common),
             transfer: Transfer::default(),
             probes: Probes::default(),
@@ -264,6 +263,7 @@ impl Progress {
         Self {
             next_index: last + 1,
             match_index: 0,
+            catch_up: Round::new(last + 1),
             link,
             ..Self::default()
         }

@@ -3,6 +3,7 @@
 //! | Module | Subject | Source |
 //! |---|---|---|
 //! | `membership` | Membership changes | Raft §6; thesis, chapter 4 |
+//! | `catch_up` | Whether a follower has caught up | Thesis §4.2.1 |
 //! | `reads`, `queries` | Linearizable reads | Thesis §6.4 |
 //! | `snapshot` | Log compaction | Raft §7; thesis, chapter 5 |
 //! | `transfer` | Leadership transfer | Thesis §3.10 |
@@ -11,6 +12,7 @@
 //! | `proposals` | Forwarding and ordering of proposals | Thesis §6.2 |
 //! | `pipeline` | Pipelining and flow control | Thesis §10.2.2 |
 
+pub(crate) mod catch_up;
 mod check_quorum;
 pub(crate) mod membership;
 pub(crate) mod pipeline;

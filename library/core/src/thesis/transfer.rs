@@ -84,7 +84,7 @@ impl Leader {
             |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
         let rank = |id: MemberId, peer: &Progress| {
             let is_ready = could_take_over(common, id, peer);
-            let is_fast = !peer.health.is_slow() && peer.match_index >= self.last_at_heartbeat;
+            let is_fast = !peer.health.is_slow() && peer.is_caught_up(common);
             let is_preferred = is_fast && last_target.is_none();
             let is_next = last_target > Some(id);
             (is_ready, is_preferred, peer.match_index, is_next)
@@ -132,8 +132,7 @@ impl Leader {
         if self.transfer.is_active() {
             return;
         }
-        let (peers, caught_up) = (&self.peers, self.last_at_heartbeat);
-        if let Some(to) = self.priorities.take_successor(common, peers, caught_up) {
+        if let Some(to) = self.priorities.take_successor(common, &self.peers) {
             self.transfer_leadership(common, Some(to), TransferReason::Priority);
         }
     }

@@ -23,11 +23,10 @@ use bytes::Bytes;
 pub(crate) use probe::Probes;
 
 use crate::extensions::timeouts::Link;
-use crate::figure2::leader::{Leader, Peers, Progress};
+use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::{Common, ServerState};
-use crate::{
-    Change, ChangeError, Codec, EntryKind, MemberId, Membership, Now, Proposal, Raft, Rejection,
-};
+use crate::thesis::catch_up::has_caught_up;
+use crate::{Change, ChangeError, Codec, EntryKind, Membership, Now, Proposal, Raft, Rejection};
 
 impl Raft {
     /// Starts a membership change whose outcome no caller waits for, such as the addition of a
@@ -151,29 +150,17 @@ impl Leader {
         promotions.any(|changes| self.change_membership(common, 0, &changes).is_ok());
     }
 
-    /// Returns the promotion changes for each learner that is awaiting promotion and has replicated
-    /// all entries that the leader had at the last heartbeat.
+    /// Returns the promotion changes for each learner that is awaiting promotion and has caught up.
     fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
         let membership = common.membership();
         let waiting = membership.members.iter().filter(|member| {
             member.promote_when_caught_up
-                && has_caught_up(
-                    common,
-                    &self.peers,
-                    member.member_id(),
-                    self.last_at_heartbeat,
-                )
+                && has_caught_up(common, &self.peers, member.member_id(), 0)
         });
         waiting
             .map(|learner| membership.promotion(learner.id))
             .collect()
     }
-}
-
-/// Returns whether the member is in contact and has persisted all entries up to `index`.
-pub(crate) fn has_caught_up(common: &Common, peers: &Peers, id: MemberId, index: u64) -> bool {
-    let has_all = |peer: &Progress| peer.match_index >= index && peer.link.is_in_contact(common);
-    id == common.config.id || peers.get(&id).is_some_and(has_all)
 }
 
 /// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.

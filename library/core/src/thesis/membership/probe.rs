@@ -4,6 +4,9 @@
 //! new voters must therefore first show that they can commit: the leader appends a no-op, the
 //! *probe*, and rejects the change until a quorum of them has persisted it. Replies to heartbeats
 //! are not enough, because a replica with a full or stalled disk still sends them.
+//!
+//! A member counts as caught up for up to an election timeout after it fails, so each member that
+//! gains a vote must persist the probe too.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,10 +14,10 @@ use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::has_caught_up;
 use crate::extensions::witness;
 use crate::figure2::leader::{Leader, member_value};
 use crate::figure2::server::Common;
+use crate::thesis::catch_up::has_caught_up;
 use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
 
 /// The probes of requested changes, by their new voters.
@@ -37,8 +40,6 @@ impl Probes {
 #[derive(Clone, Copy, Debug, Hash)]
 struct Probe {
     index: u64,
-    /// The index that a member needed in order to count as caught up at the first attempt.
-    caught_up: u64,
     /// When the probe was appended, or when a voter that it waits for last made progress.
     progress_at: u64,
 }
@@ -62,19 +63,16 @@ impl Leader {
             .0
             .retain(|_, probe| now < probe.progress_at + 2 * election);
         let voters = Vec::from_iter(next.voting_ids());
-        let caught_up = self
-            .probes
-            .0
-            .get(&voters)
-            .map_or(self.last_at_heartbeat, |probe| probe.caught_up);
-        self.check_new_voters(common, next, caught_up)?;
+        // A new voter must have replicated the entry that added it to the cluster. Without that
+        // entry, the voter would never start an election, even if no other replica were eligible to
+        // lead.
+        self.check_new_voters(common, next, common.log.membership_index())?;
 
         // From here on, any result except `Unconfirmed` ends the request, and its probe with it.
         let probe = self.probes.0.remove(&voters);
-        check_quorum(next, |id| has_caught_up(common, &self.peers, id, 0))?;
-        if !witness::has_possible_successor(common, &self.peers, next, caught_up) {
-            return Err(ChangeError::NoEligibleLeader);
-        }
+        let is_in_contact = |id| id == common.config.id || self.lag(common, id).is_some();
+        check_quorum(next, is_in_contact)?;
+        witness::check_successor(common, &self.peers, next, 0)?;
         let mut probe = probe.unwrap_or_else(|| self.append_probe(common));
         let Err(error) = self.check_probe(common, next, probe) else {
             return Ok(());
@@ -109,12 +107,8 @@ impl Leader {
         &self,
         common: &Common,
         next: &Membership,
-        caught_up: u64,
+        wanted: u64,
     ) -> Result<(), ChangeError> {
-        // A new voter must have replicated the entry that added it to the cluster. Without that
-        // entry, the voter would never start an election, even if no other replica were eligible to
-        // lead.
-        let wanted = caught_up.max(common.log.membership_index());
         let mut new_voters = next
             .voting_ids()
             .filter(|id| !common.membership().votes(*id));
@@ -128,7 +122,6 @@ impl Leader {
         self.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
         Probe {
             index: common.log.last().index,
-            caught_up: self.last_at_heartbeat,
             progress_at: common.now.monotonic,
         }
     }
@@ -142,7 +135,9 @@ impl Leader {
         let durable = member_value(common, &self.peers, common.log.durable(), |peer| {
             peer.match_index
         });
-        check_quorum(next, |id| durable(id) >= probe.index)
+        check_quorum(next, |id| durable(id) >= probe.index)?;
+        self.check_new_voters(common, next, probe.index)?;
+        witness::check_successor(common, &self.peers, next, probe.index)
     }
 
     /// Returns the number of entries that a member lacks, or `None` if it is not in contact.

@@ -12,9 +12,9 @@
 //!
 //! If the cluster needs the old directory for a majority, nothing is committed.
 
-use super::has_caught_up;
 use crate::figure2::leader::Leader;
 use crate::figure2::server::Common;
+use crate::thesis::catch_up::has_caught_up;
 use crate::{Change, ChangeError, MemberId, Replacement};
 
 impl Leader {
@@ -48,7 +48,7 @@ impl Leader {
                 return;
             }
             // A delayed reply from the old directory cannot cover the entry that added the new one.
-            let wanted = self.last_at_heartbeat.max(common.log.membership_index());
+            let wanted = common.log.membership_index();
             let new_id = MemberId::new(old.replica, new.directory_id);
             let replacement = if has_caught_up(common, &self.peers, old, wanted) {
                 None

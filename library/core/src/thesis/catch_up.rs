@@ -1,0 +1,63 @@
+//! Decides whether a follower has caught up (thesis §4.2.1).
+//!
+//! Under steady writes, a follower never has the leader's entire log. Replication is therefore
+//! divided into *rounds*, each of which covers the entries that the leader had at its start. A
+//! follower has caught up if it completes a round within its election timeout.
+
+use crate::MemberId;
+use crate::figure2::leader::{Peers, Progress};
+use crate::figure2::server::Common;
+
+/// The current round of one follower.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Round {
+    /// The index that completes this round.
+    target: u64,
+    deadline: u64,
+    /// The target of the previous round, if the follower reached it in time.
+    completed: Option<u64>,
+}
+
+impl Round {
+    /// Returns a first round, which ends at the next heartbeat.
+    pub(crate) fn new(target: u64) -> Self {
+        Self {
+            target,
+            ..Self::default()
+        }
+    }
+
+    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
+    pub(crate) fn normalize(&mut self, now: u64) {
+        self.deadline = self.deadline.saturating_sub(now);
+    }
+}
+
+/// Starts the next round for each follower whose round is complete or has timed out.
+pub(crate) fn advance_rounds(common: &Common, peers: &mut Peers) {
+    let now = common.now.monotonic;
+    for peer in peers.values_mut() {
+        let is_complete = peer.match_index >= peer.catch_up.target;
+        if is_complete || now >= peer.catch_up.deadline {
+            peer.catch_up = Round {
+                target: common.log.last().index,
+                deadline: now + peer.link.timeout(common),
+                completed: is_complete.then_some(peer.catch_up.target),
+            };
+        }
+    }
+}
+
+impl Progress {
+    /// Returns whether the follower is in contact, and has completed this round or the previous one.
+    pub(crate) fn is_caught_up(&self, common: &Common) -> bool {
+        let required = self.catch_up.completed.unwrap_or(self.catch_up.target);
+        self.match_index >= required && self.link.is_in_contact(common)
+    }
+}
+
+/// Returns whether a member has caught up, and has persisted all entries up to `index`.
+pub(crate) fn has_caught_up(common: &Common, peers: &Peers, id: MemberId, index: u64) -> bool {
+    let is_ready = |peer: &Progress| peer.is_caught_up(common) && peer.match_index >= index;
+    id == common.config.id || peers.get(&id).is_some_and(is_ready)
+}
