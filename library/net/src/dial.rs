@@ -1,26 +1,37 @@
 //! Establishes an outgoing connection. Each step blocks, and ends early if the link is stopped.
 
 use std::io::{self, ErrorKind, Write};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Reason;
 use crate::error::Failure;
 use crate::handshake::read_reply;
 use crate::hello::{EndpointId, Greeting, HandshakeReply};
 use crate::link::{Connection, Link};
 use crate::shared::Shared;
 use crate::stream::Stream;
+use crate::{Options, Reason};
 
-/// Returns a connection that is ready for frames, and the endpoint that it leads to.
-pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<(Connection, EndpointId), Failure> {
-    let stream = connect(link, shared.options.connect_timeout).map_err(Failure::Io)?;
+/// Returns a connection that is ready for frames, and the endpoint that it leads to. It uses
+/// the `established` socket if there is one.
+pub(crate) fn dial(
+    link: &Link,
+    shared: &Shared,
+    established: Option<TcpStream>,
+) -> Result<(Connection, EndpointId), Failure> {
+    let stream = match established {
+        Some(socket) => Stream::new(socket).map(Arc::new),
+        None => connect(link, &shared.options),
+    };
+    let stream = stream.map_err(Failure::Io)?;
+    link.dialing(&stream);
     stream.set_deadline(Instant::now() + shared.options.handshake_timeout);
     let greeting = Greeting {
         endpoint: shared.id,
         class: link.class,
+        address_hash: crc32c::crc32c(link.address.as_bytes()),
     };
     let (session, reply) = if let Some(tls) = &shared.tls {
         let mut session = tls.connect(&link.address, &stream, &greeting.encode())?;
@@ -38,12 +49,12 @@ pub(crate) fn dial(link: &Link, shared: &Shared) -> Result<(Connection, Endpoint
 
 /// Tries each address that the link's address resolves to, and returns the first connection or the
 /// last error.
-fn connect(link: &Link, timeout: Duration) -> io::Result<Arc<Stream>> {
-    let targets = resolve(link)
+fn connect(link: &Link, options: &Options) -> io::Result<Arc<Stream>> {
+    let targets = resolve(link, options)
         .map_err(|error| io::Error::other(format!("cannot resolve {}: {error}", link.address)))?;
     let mut result = Err(ErrorKind::AddrNotAvailable.into());
     for target in targets {
-        result = result.or_else(|_| connect_to(target, link, timeout));
+        result = result.or_else(|_| connect_to(target, link, options.connect_timeout));
     }
     result
 }
@@ -59,15 +70,16 @@ fn connect_to(target: SocketAddr, link: &Link, timeout: Duration) -> io::Result<
 /// Resolves the link's address. This happens on every dial, because a name can move to another
 /// host. The lookup has its own thread because it cannot be interrupted and must not delay
 /// shutdown.
-fn resolve(link: &Link) -> io::Result<Vec<SocketAddr>> {
+fn resolve(link: &Link, options: &Options) -> io::Result<Vec<SocketAddr>> {
     if let Ok(literal) = link.address.parse() {
         return Ok(vec![literal]);
     }
     let (sender, receiver) = mpsc::channel();
     let name = link.address.clone();
+    let resolve = options.resolve;
     thread::Builder::new()
         .name("little-raft-resolve".into())
-        .spawn(move || sender.send(name.to_socket_addrs().map(Vec::from_iter)))?;
+        .spawn(move || sender.send(resolve(&name)))?;
     loop {
         match receiver.recv_timeout(Duration::from_millis(50)) {
             Ok(targets) => return targets,

@@ -132,7 +132,8 @@ impl Tcp {
     /// [class](Message::class) that one thread sends to one address are delivered in order, unless
     /// the connection is replaced.
     ///
-    /// The address has the form `host:port`, and a host name is resolved on every dial.
+    /// The address has the form `host:port`. A host name is resolved on every dial, and at least
+    /// every 10 seconds after that.
     pub fn send(&self, address: &str, message: &Message) {
         let shared = &self.endpoint.shared;
         match self.endpoint.send(address, message) {
@@ -169,6 +170,9 @@ impl Endpoint {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
+        if let Body::Join(_) = message.body {
+            link.is_joining.store(true, Ordering::Relaxed);
+        }
         link.enter_term(message.term);
         link.send(Frame::new(encoded, pipelined))
     }

@@ -31,6 +31,7 @@ pub fn greeting(endpoint: u64) -> Bytes {
     Greeting {
         endpoint,
         class: MessageClass::Urgent,
+        address_hash: 0,
     }
     .encode()
 }

@@ -9,7 +9,7 @@ use crate::Reason;
 /// The version of the handshake and frame formats, which is checked before anything else. It
 /// changes only for an incompatible change, and not for a field that is appended to a handshake
 /// message, because decoders ignore such fields.
-pub const WIRE_VERSION: u16 = 13;
+pub const WIRE_VERSION: u16 = 14;
 
 const GREETING: [u8; 4] = *b"LRhi";
 const ANSWER: [u8; 4] = *b"LRan";
@@ -18,7 +18,7 @@ pub(crate) const HEAD_BYTES: usize = 8;
 /// The maximum number of bytes after the header.
 pub(crate) const BODY_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 512;
-const GREETING_BYTES: usize = 9;
+const GREETING_BYTES: usize = 13;
 const CHECKSUM_BYTES: usize = 4;
 
 /// A random, nonzero number that identifies an endpoint until it stops. It relates the connections
@@ -32,6 +32,8 @@ pub(crate) struct Greeting {
     pub endpoint: EndpointId,
     /// The class of the messages that the connection carries.
     pub class: MessageClass,
+    /// Identifies the dialed address, because several may lead to the same acceptor.
+    pub address_hash: u32,
 }
 
 /// The acceptor's handshake message.
@@ -46,6 +48,7 @@ impl Greeting {
         let mut body = BytesMut::new();
         body.put_u64_le(self.endpoint);
         body.put_u8(self.class as u8);
+        body.put_u32_le(self.address_hash);
         with_checksum(GREETING, WIRE_VERSION, &body)
     }
 
@@ -60,7 +63,11 @@ impl Greeting {
             2 => MessageClass::Snapshot,
             _ => return Err(Reason::Foreign),
         };
-        Ok(Self { endpoint, class })
+        Ok(Self {
+            endpoint,
+            class,
+            address_hash: body.get_u32_le(),
+        })
     }
 }
 
@@ -165,6 +172,7 @@ mod tests {
         let greeting = Greeting {
             endpoint: 7,
             class: MessageClass::Bulk,
+            address_hash: 8,
         };
         let body = extended_body(&greeting.encode());
         assert_eq!(Greeting::decode(body), Ok(greeting));

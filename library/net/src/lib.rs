@@ -19,6 +19,7 @@
 //! - **Receiving** uses one thread per connection, on which [`Handler::deliver`] runs. While 64
 //!   handshakes are in progress, new connections are closed, so the port should be private.
 //! - **Keepalives** check each connection end to end (`keepalive.rs`).
+//! - **Names** are resolved again while a connection is open (`names.rs`).
 //! - **The handshake** checks the wire version. Both sides report a rejection and its reason.
 //! - **TLS** requires the `tls` feature. Both sides of a connection present a certificate before
 //!   the handshake.
@@ -46,6 +47,7 @@ mod hello;
 mod inbound;
 mod keepalive;
 mod link;
+mod names;
 mod options;
 mod peers;
 mod platform;

@@ -63,6 +63,8 @@ pub(crate) struct Link {
     pub waker: Waker,
     /// Whether the writer thread has been started.
     pub has_writer: AtomicBool,
+    /// Whether a join request was sent since the last lookup of the address.
+    pub is_joining: AtomicBool,
     max_queue_bytes: usize,
     /// The highest term of any message.
     term: AtomicU64,
@@ -96,6 +98,7 @@ impl Link {
             class,
             waker: Waker::new()?,
             has_writer: AtomicBool::new(false),
+            is_joining: AtomicBool::new(false),
             max_queue_bytes,
             term: AtomicU64::new(0),
             state: Mutex::default(),

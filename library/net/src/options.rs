@@ -1,7 +1,9 @@
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 /// Limits and timeouts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// The maximum size of an encoded message, in bytes. Receiving a larger message closes the
     /// connection. All replicas must use the same limit.
@@ -24,6 +26,8 @@ pub struct Options {
     /// The time after which the connections to an unused address are closed. An incoming connection
     /// is closed after three times as long without data, because its host may have failed.
     pub idle_timeout: Duration,
+    /// Resolves a `host:port` address, and may block. Defaults to the system's resolver.
+    pub resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
 }
 
 impl Default for Options {
@@ -42,6 +46,7 @@ impl Default for Options {
             stall_timeout: Duration::from_secs(5),
             max_peers: 512,
             idle_timeout: Duration::from_secs(10),
+            resolve: |name| name.to_socket_addrs().map(Vec::from_iter),
         }
     }
 }

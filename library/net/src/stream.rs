@@ -58,6 +58,11 @@ impl Stream {
         self.socket.take_error()?.map_or(Ok(()), Err)
     }
 
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
+        let address = self.socket.peer_addr()?.as_socket();
+        address.ok_or(ErrorKind::AddrNotAvailable.into())
+    }
+
     pub(crate) fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

@@ -1,9 +1,9 @@
 //! A link's writer thread, which dials the peer, writes queued frames and detects disconnection.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{self, ErrorKind, IoSlice};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use crate::error::Failure;
 use crate::hello::EndpointId;
 use crate::keepalive::Keepalive;
 use crate::link::{Connection, Link};
+use crate::names::NameCheck;
 use crate::shared::Shared;
 use crate::stream::Stream;
 
@@ -28,13 +29,25 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 pub(crate) fn run(link: &Link, shared: &Shared) {
     let (mut backoff, mut next_dial) = (Duration::ZERO, Instant::now());
     let mut last_endpoint = None;
+    let mut name_check = NameCheck::new();
+    let mut replacement = None;
     while wait_for_dial(link, next_dial) {
         let started_at = Instant::now();
         backoff = (2 * backoff).clamp(MIN_BACKOFF, MAX_BACKOFF);
-        let failure = match dial(link, shared) {
+        if replacement.is_none() {
+            name_check = NameCheck::new();
+        }
+        let failure = match dial(link, shared, replacement.take()) {
             Ok((connection, endpoint)) => {
                 last_endpoint = Some(endpoint);
-                let Err(error) = serve(link, shared, connection, started_at.elapsed());
+                let dial_time = started_at.elapsed();
+                let error = match serve(link, shared, connection, dial_time, &mut name_check) {
+                    Ok(socket) => {
+                        replacement = Some(socket);
+                        io::Error::other("switching to another host of this name")
+                    }
+                    Err(error) => error,
+                };
                 link.disconnected();
                 // A short-lived connection counts as a failure, to avoid a busy loop.
                 if started_at.elapsed() > MAX_BACKOFF {
@@ -96,17 +109,20 @@ fn report(failure: Failure, address: &str, peer: Option<EndpointId>, shared: &Sh
     shared.handler.unreachable(address, &error);
 }
 
-/// Writes queued frames until the connection fails or the link is stopped.
+/// Writes queued frames until the connection fails or the link is stopped, or returns the socket
+/// that replaces the connection.
 fn serve(
     link: &Link,
     shared: &Shared,
     connection: Connection,
     dial_time: Duration,
-) -> io::Result<Infallible> {
+    name_check: &mut NameCheck,
+) -> io::Result<TcpStream> {
     // Retransmissions take longer on a link whose handshake was slow.
     let slack = 2 * dial_time.min(shared.options.handshake_timeout);
     let mut keepalive = Keepalive::new(shared.options.stall_timeout + slack);
     let stream = Arc::clone(&connection.stream);
+    let peer = stream.peer_addr()?;
     link.connected(connection);
     let mut batch = VecDeque::new();
     loop {
@@ -118,6 +134,8 @@ fn serve(
                 continue;
             }
             flags |= PollFlags::OUT;
+        } else if let Some(socket) = name_check.poll(link, peer, &shared.options) {
+            return Ok(socket);
         }
         link.waker.wait([(stream.as_fd(), flags)], timeout)?;
     }

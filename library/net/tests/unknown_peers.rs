@@ -23,9 +23,10 @@ fn greeting(version: u16) -> BytesMut {
 fn greeting_from(endpoint: u64, version: u16) -> BytesMut {
     let mut out = BytesMut::from(&b"LRhi"[..]);
     out.put_u16_le(version);
-    out.put_u16_le(13);
+    out.put_u16_le(17);
     out.put_u64_le(endpoint);
     out.put_u8(0);
+    out.put_u32_le(0);
     let checksum = crc32c::crc32c(&out);
     out.put_u32_le(checksum);
     out
