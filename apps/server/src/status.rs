@@ -46,9 +46,10 @@ pub fn no_leader() -> Status {
 /// Returns the status for a request that has had no effect, and that the client may retry.
 pub fn unavailable_status(cause: Unavailable) -> Status {
     match cause {
-        Unavailable::NoLeader | Unavailable::Rejected(_) | Unavailable::NotReached(_) => {
-            no_leader()
-        }
+        Unavailable::NoLeader
+        | Unavailable::Joining(_)
+        | Unavailable::Rejected(_)
+        | Unavailable::NotReached(_) => no_leader(),
         Unavailable::Busy => too_many_requests(),
         Unavailable::MachineBusy => timed_out(),
         Unavailable::DiskFull => log_full(),

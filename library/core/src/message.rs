@@ -22,7 +22,7 @@ use crate::{Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta
 /// A replica ignores messages for another cluster, replica or data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(context_bound = "AsRef<Bytes>")]
-#[cbor(tag(11))] // The format version, which changes only for an incompatible change.
+#[cbor(tag(12))] // The format version, which changes only for an incompatible change.
 pub struct Message {
     /// The cluster that both replicas belong to.
     #[n(0)]
@@ -163,9 +163,9 @@ pub struct Ping {
     /// Whether the sender has a leader and all entries that it knows to be committed.
     #[n(3)]
     pub is_caught_up: bool,
-    /// The [settings](crate::Membership::settings_hash) of the sender's cluster, if it is the leader.
+    /// The [settings](crate::Membership::settings_hash) of the sender's cluster.
     #[n(4)]
-    pub settings_hash: Option<u64>,
+    pub settings_hash: u64,
     /// The time at which the ping was sent, on the sender's monotonic clock.
     #[n(5)]
     pub sent: u64,
@@ -176,11 +176,17 @@ pub struct Ping {
     /// or `None` if it is not eligible to lead or is encoding a snapshot.
     #[n(7)]
     pub latency: Option<u64>,
+    /// The hashes of the members' addresses, by which an empty replica recognizes its cluster.
+    #[n(8)]
+    pub address_hashes: Vec<u64>,
 }
 
 impl Ping {
     fn bytes(&self) -> usize {
-        self.source.len() + self.target.len() + 19 * self.missing.len()
+        self.source.len()
+            + self.target.len()
+            + 19 * self.missing.len()
+            + 9 * self.address_hashes.len()
     }
 }
 

@@ -24,6 +24,24 @@ pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
     hash(&(token_hash, members).to_bytes())
 }
 
+/// Returns the hash of an address, which does not depend on its spelling.
+pub(crate) fn address_hash(address: &str) -> u64 {
+    hash(canonical_address(address).as_bytes())
+}
+
+pub(crate) fn address_hashes(members: &[Member]) -> Vec<u64> {
+    Vec::from_iter(members.iter().map(|member| address_hash(&member.address)))
+}
+
+/// Returns whether no other host can reach `address`. A plain name, without a port or a domain, is
+/// assumed to belong to an in-process transport.
+pub(crate) fn is_local(address: &str) -> bool {
+    match canonical_address(address).parse::<SocketAddr>() {
+        Ok(literal) => literal.ip().is_loopback(),
+        Err(_) => !address.contains([':', '.']),
+    }
+}
+
 /// Returns whether two addresses are equal, except for their spelling.
 pub fn is_same_address(one: &str, other: &str) -> bool {
     canonical_address(one) == canonical_address(other)
@@ -72,6 +90,16 @@ mod tests {
         }
         for (one, other) in [("a:1", "a:2"), ("a:1", "b:1"), ("not a Host", "not a host")] {
             assert_ne!(canonical_address(one), canonical_address(other));
+        }
+    }
+
+    #[test]
+    fn loopback_and_plain_names_are_local() {
+        for address in ["127.0.1.1:1", "LocalHost:1", "[::1]:1", "first"] {
+            assert!(is_local(address), "{address}");
+        }
+        for address in ["10.0.0.1:1", "10.0.0.1", "first:1", "https://first"] {
+            assert!(!is_local(address), "{address}");
         }
     }
 

@@ -238,6 +238,9 @@ pub trait Kind<M: RawStateMachine> {
     /// Whether the state machine is only a placeholder, because the replica is a witness.
     #[doc(hidden)]
     const IS_WITNESS: bool = false;
+    /// Whether the state machine stores its state on disk.
+    #[doc(hidden)]
+    const IS_DURABLE: bool = false;
 
     /// Calls [`DurableStateMachine::commit`].
     ///
@@ -301,6 +304,8 @@ pub trait Kind<M: RawStateMachine> {
 impl<M: RawStateMachine> Kind<M> for InMemory {}
 
 impl<M: DurableStateMachine> Kind<M> for Durable {
+    const IS_DURABLE: bool = true;
+
     fn commit(machine: &mut M, position: LogId, library: &LibraryState) -> io::Result<()> {
         machine.commit(position, library)
     }

@@ -57,7 +57,9 @@ fn restored(data_dir: &Path) -> Option<Member> {
 /// may have removed the `--initial-*` flags, whose defaults describe a new single-member cluster.
 fn is_described(args: &ServeArgs, former: &Member) -> bool {
     let described = args.member.initial_members();
-    described.is_ok_and(|(own, all)| args.join.is_some() || all.len() > 1 || own.id == former.id)
+    args.join.is_some()
+        || args.member.initial_cluster.is_some()
+        || described.is_ok_and(|(own, _)| own.id == former.id)
 }
 
 /// Returns whether `url` is newer than the recorded address, as after a `member update` while the

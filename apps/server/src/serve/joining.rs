@@ -2,7 +2,7 @@
 //!
 //! | flags and data | library mode |
 //! |---|---|
-//! | an initialized directory | `join` without addresses, which never adds a member |
+//! | an initialized directory | `join`, which never bootstraps and adds no member that has data |
 //! | `--initial-cluster-state new` | `members` |
 //! | `--initial-cluster-state existing` | `idle`, which waits for `member add` |
 //! | `--join` | `join` |
@@ -35,9 +35,10 @@ pub(super) fn configure<M: RawStateMachine>(
     let members = all.clone().map(|member| (member.id, &member.peer_address));
     let others = all.clone().filter(|member| member.id != config.id);
     let join_at = match &config.join_at {
-        _ if config.is_initialized => Some(Vec::new()),
         Some(address) => Some(vec![address]),
-        None if config.is_listed => Some(others.map(|member| &member.peer_address).collect()),
+        None if config.is_initialized || config.is_listed => {
+            Some(others.map(|member| &member.peer_address).collect())
+        }
         None => None,
     };
     let witnesses = all.filter(|member| member.is_witness);

@@ -211,7 +211,8 @@ impl Any {
             target: self.address(),
             missing: self.some(Self::member_id),
             is_caught_up: self.truth(),
-            settings_hash: self.maybe(Self::number),
+            settings_hash: self.number(),
+            address_hashes: vec![self.number()],
             sent: self.number(),
             round_trip: self.number(),
             latency: self.maybe(Self::number),
@@ -459,7 +460,7 @@ fn p48_random_bytes_never_panic() {
         let _ = Entry::from_bytes(noise.clone().into());
         let _ = Identity::from_bytes(noise.clone().into());
         if let Some(start) = noise.first_chunk_mut() {
-            *start = [0xcb, 0x86]; // The version, and an array of six fields.
+            *start = [0xcc, 0x86]; // The version, and an array of six fields.
         }
         let _ = Message::from_bytes(noise.into());
     }
@@ -522,7 +523,7 @@ fn message_encoding_is_stable() {
         }),
     };
     let expected = [
-        "cb86",         // version, six fields
+        "cc86",         // version, six fields
         "09",           // cluster
         "820218f0",     // from
         "820318f1",     // to
@@ -622,8 +623,8 @@ fn p58_errors_name_the_unknown_value() {
     let mut message = Any(6).message().to_bytes().to_vec();
     message[0] += 1;
     let error = Message::from_bytes(message.into()).unwrap_err().to_string();
-    assert!(error.starts_with("unexpected tag 12"), "{error}");
-    assert!(error.contains("expected tag 11"), "{error}");
+    assert!(error.starts_with("unexpected tag 13"), "{error}");
+    assert!(error.contains("expected tag 12"), "{error}");
 }
 
 /// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove the member.

@@ -34,7 +34,7 @@ use crate::identity::is_same_address;
 /// for as long as a member does not respond.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// Pings also measure round trips, so they must not stay in phase with a periodic CPU quota.
-const INTERVAL_MAX: Duration = Duration::from_millis(963);
+pub(crate) const INTERVAL_MAX: Duration = Duration::from_millis(963);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const GUESTS_MAX: usize = 256;
 /// The length above which an address from a peer is ignored.

@@ -165,7 +165,6 @@ fn least_recent_guest_is_evicted() {
             target: "a".into(),
             missing: Vec::new(),
             is_caught_up: false,
-            settings_hash: None,
             ..Ping::default()
         };
         network.book("a").handle_ping(id, member_id(id), &ping);

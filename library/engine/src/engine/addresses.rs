@@ -11,7 +11,7 @@ use super::Engine;
 use crate::addresses::is_valid_address;
 use crate::error::{Rejected, StopReason};
 use crate::event::Event;
-use crate::identity::settings_hash;
+use crate::identity::{address_hashes, settings_hash};
 use crate::raw::RawStateMachine;
 use crate::time::{after, is_due};
 
@@ -68,11 +68,12 @@ impl<M: RawStateMachine> Engine<M> {
         if is_due(self.addresses.deadline(), now) {
             let timeout = self.effective_timeout_nanos();
             let pings = self.addresses.begin_round(now.monotonic, timeout);
-            let (raft, leads) = (&self.raft, self.raft.state() == State::Leader);
+            let raft = &self.raft;
             let message = |(to, ping)| {
                 let ping = Ping {
                     is_caught_up: raft.is_caught_up(),
-                    settings_hash: leads.then_some(raft.membership().settings_hash),
+                    settings_hash: raft.membership().settings_hash,
+                    address_hashes: address_hashes(members),
                     sent: now.monotonic,
                     round_trip: self.health.links.ping_sent(now.monotonic, to),
                     latency: self.health.reported_latency,
@@ -136,18 +137,19 @@ impl<M: RawStateMachine> Engine<M> {
         self.send_pong(message.from, ping.clone(), found);
     }
 
-    /// Returns whether this replica was the sole initial member of its cluster, and the leader of
-    /// another cluster with the same settings lists an earlier data directory of it. A sole member
-    /// has nobody to consult before it bootstraps, so it does that again after losing its disk.
+    /// Returns whether this replica was the sole initial member of its cluster, and another
+    /// cluster with the same settings has a leader and lists its id. A sole member bootstraps again
+    /// after losing its disk, unless a ping reaches it in time.
     fn is_from_original(&self, message: &Message, ping: &Ping) -> bool {
         let (own, membership) = (self.raft.config().id, self.raft.membership());
         let sole = settings_hash(
             membership.token_hash,
             &[Member::voter(own.replica, &ping.target)],
         );
-        (membership.settings_hash, ping.settings_hash) == (sole, Some(sole))
+        (membership.settings_hash, ping.settings_hash) == (sole, sole)
+            && ping.is_caught_up
             && message.to.replica == own.replica
-            && ![0, own.directory_id].contains(&message.to.directory_id)
+            && message.to != own
     }
 
     fn send_pong(&mut self, to: MemberId, ping: Ping, found: Vec<(MemberId, String)>) {
@@ -171,7 +173,9 @@ impl<M: RawStateMachine> Engine<M> {
         self.addresses.handle_pong(now.monotonic, peer, target);
         self.update_majority();
         let expected = Vec::from_iter(self.addresses.members_at(target));
-        if !expected.is_empty() && !peer.is_some_and(|peer| expected.contains(&peer)) {
+        // A new member passes through former memberships while it catches up.
+        let is_plausible = |peer| expected.contains(&peer) || self.raft.lacks_entries();
+        if !expected.is_empty() && !peer.is_some_and(is_plausible) {
             let (by, found) = (expected[0].replica, from.replica);
             let reason = mismatch.unwrap_or_else(|| {
                 format!(

@@ -5,7 +5,7 @@
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Change, ChangeError, Member, MemberId, Membership, Message, Now, Rejection, State,
+    Change, ChangeError, Member, MemberId, Membership, Message, Now, Rejection, ReplicaId, State,
 };
 
 use super::Engine;
@@ -63,7 +63,11 @@ impl<M: RawStateMachine> Engine<M> {
         let change = plan_change(membership, joiner, request);
         let reason = match change.map(|change| self.raft.change_membership(now, change)) {
             Err(reason) => reason,
-            Ok(Err(Rejection::Change(ChangeError::StillActive(_)))) => JoinRejection::StillActive,
+            Ok(Err(Rejection::Change(ChangeError::StillActive(_))))
+                if self.runs_elsewhere(joiner.replica) =>
+            {
+                JoinRejection::StillActive
+            }
             Ok(_) => return JoinRejection::InProgress,
         };
         let (id, address) = (joiner.replica, &request.address);
@@ -72,6 +76,17 @@ impl<M: RawStateMachine> Engine<M> {
             format!("cannot admit replica {id} at {address}: {reason}"),
         );
         reason
+    }
+
+    /// Returns whether a member is this leader, or responds at another address than the recorded
+    /// one. Any other member whose address a joiner has taken has just stopped.
+    fn runs_elsewhere(&self, id: ReplicaId) -> bool {
+        let has_moved = |member: &Member| {
+            let confirmed = self.addresses.confirmed(member.member_id());
+            confirmed.is_some_and(|address| address != member.address)
+        };
+        id == self.raft.config().id.replica
+            || self.raft.membership().member(id).is_some_and(has_moved)
     }
 }
 

@@ -54,6 +54,9 @@ pub enum Unavailable {
     /// No leader was found before the timeout, and a peer rejected this replica or its connection.
     #[error("no leader was found in time, and {0}")]
     Rejected(Rejected),
+    /// The replica did not enter a cluster before the timeout, for this reason.
+    #[error("the replica has not entered a cluster: {0}")]
+    Joining(Box<JoinError>),
     /// Too many requests are pending, or the state machine has such a large backlog that a proposal
     /// might time out. Under sustained overload, the backlog is limited to the entries that can be
     /// applied in about half of the timeout.

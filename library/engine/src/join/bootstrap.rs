@@ -7,18 +7,25 @@
 //!
 //! The first membership lists the directories that replied. The others are accepted with their next
 //! request, like any replica that a committed membership lists.
+//!
+//! A cluster that has grown may outlive its initial members, so its pings block a bootstrap too.
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinRequest};
+use littleraft_core::message::Ping;
 use littleraft_core::{Member, Membership, ReplicaId};
 
 use super::joiner::{Data, Joiner, PEERS_MAX};
 use super::settings::{Mode, Settings};
-use crate::addresses::is_valid_address;
+use crate::addresses::{self, is_valid_address};
 use crate::error::JoinError;
-use crate::identity::{is_same_address, settings_hash};
+use crate::identity::{is_local, is_same_address, settings_hash};
 
 /// How long the result of the application's check is reused, in nanoseconds.
 const CHECK_LIFETIME: u64 = 1_000_000_000;
+const PING_INTERVAL: u64 = addresses::INTERVAL_MAX.as_nanos() as u64;
+/// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
+const SOLE_MEMBER_DELAY: u64 = 2 * PING_INTERVAL;
+const PING_LIFETIME: u64 = 5 * PING_INTERVAL;
 
 /// The cluster that a replica would bootstrap.
 pub(super) struct Bootstrap {
@@ -28,6 +35,10 @@ pub(super) struct Bootstrap {
     /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
     is_adopted: bool,
     checked: Option<Checked>,
+    /// The time and the source of the latest ping from a cluster with the same settings.
+    existing: Option<(u64, String)>,
+    /// The time of the first attempt at a bootstrap.
+    started_at: Option<u64>,
 }
 
 /// The last result of the application's check.
@@ -51,11 +62,33 @@ impl Bootstrap {
             token_hash,
             is_adopted: false,
             checked: None,
+            existing: None,
+            started_at: None,
         }
     }
 
     pub(super) fn given_members(&self) -> &[Member] {
         if self.is_adopted { &[] } else { &self.members }
+    }
+
+    pub(super) fn handle_ping(&mut self, now: u64, ping: &Ping) {
+        if ping.settings_hash == self.settings_hash() {
+            self.existing = Some((now, ping.source.clone()));
+        }
+    }
+
+    /// Checks that no cluster with the same settings is running, as far as pings show.
+    fn check_pings(&mut self, now: u64) -> Result<(), JoinError> {
+        let waited = now - *self.started_at.get_or_insert(now);
+        match (&self.existing, &self.members[..]) {
+            (Some((at, source)), _) if now < at + PING_LIFETIME => {
+                Err(JoinError::ExistingCluster(source.clone()))
+            }
+            (_, [sole]) if waited < SOLE_MEMBER_DELAY && !is_local(&sole.address) => {
+                Err(JoinError::SoleMember)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn settings_hash(&self) -> u64 {
@@ -89,15 +122,25 @@ impl Joiner {
         self.settings.imports && (is_undecided || self.is_founder())
     }
 
+    pub(super) fn has_state_to_import(&self) -> bool {
+        let has_state = match self.data {
+            // A state in memory cannot be inspected.
+            Data::Empty => !self.settings.is_durable,
+            Data::Unreplicated | Data::StateOnly(_) => true,
+            Data::Restored(_) | Data::Corrupt(_) => false,
+        };
+        has_state && self.settings.imports && self.is_founder()
+    }
+
     /// Returns whether any other replica could admit this one.
     pub fn may_have_peers(&self) -> bool {
         self.settings.mode != Mode::Bootstrap
             || self.bootstrap.members.len() > 1
-            || !self.former.is_empty()
+            || !self.former.members.is_empty()
     }
 
     /// Answers the request of another replica that has not entered a cluster.
-    pub(super) fn answer(&mut self, request: &JoinRequest) -> JoinOutcome {
+    pub(super) fn answer(&mut self, now: u64, request: &JoinRequest) -> JoinOutcome {
         if let Data::Corrupt(_) = self.data {
             return JoinOutcome::Rejected(JoinRejection::Repairing);
         }
@@ -109,7 +152,7 @@ impl Joiner {
         if has_state && !(self.settings.imports && self.is_founder()) {
             return JoinOutcome::Rejected(JoinRejection::NotReady);
         }
-        let is_ready = !self.bootstrap.members.is_empty() && self.check_ready().is_ok();
+        let is_ready = !self.bootstrap.members.is_empty() && self.check_ready(now).is_ok();
         JoinOutcome::NoCluster {
             settings_hash: is_ready.then(|| self.bootstrap.settings_hash()),
             initial_state: self.initial_state(),
@@ -140,18 +183,19 @@ impl Joiner {
 
     /// Returns the first membership if this replica may create the cluster now, and the reason why
     /// it must wait otherwise. Returns `None` if it has no initial members.
-    pub(super) fn try_bootstrap(&mut self) -> Option<Result<Membership, JoinError>> {
+    pub(super) fn try_bootstrap(&mut self, now: u64) -> Option<Result<Membership, JoinError>> {
         let founder = self.bootstrap.founder()?;
         let first = self.first_membership().map_err(|error| match error {
             // The same obstacle may block all members, and each must then name it.
             JoinError::Rejected {
                 reason: JoinRejection::NotReady,
                 ..
-            } => self.check_ready().err().unwrap_or(error),
+            } => self.check_ready(now).err().unwrap_or(error),
+            JoinError::MissingMembers(_) => self.bootstrap.check_pings(now).err().unwrap_or(error),
             _ => error,
         });
         Some(first.and_then(|first| {
-            self.check_ready()?;
+            self.check_ready(now)?;
             let is_founder = founder == self.id.replica;
             is_founder
                 .then_some(first)
@@ -215,7 +259,7 @@ impl Joiner {
     }
 
     /// Checks that a new cluster would not hide any existing data.
-    fn check_ready(&mut self) -> Result<(), JoinError> {
+    fn check_ready(&mut self, now: u64) -> Result<(), JoinError> {
         match self.data {
             // A restore is the operator's decision to abandon the existing cluster.
             Data::Restored(_) => return Ok(()),
@@ -225,17 +269,20 @@ impl Joiner {
         }
         let may_have_data = |id: &ReplicaId| {
             let outcome = self.replies.get(id).map(|reply| &reply.outcome);
-            *id != self.id.replica && !matches!(outcome, Some(JoinOutcome::NoCluster { .. }))
+            let is_empty = matches!(outcome, Some(JoinOutcome::NoCluster { .. }));
+            *id != self.id.replica && !(is_empty && self.former.is_followed)
         };
         let former = Vec::from_iter(
             self.former
+                .members
                 .iter()
                 .map(|member| member.id)
                 .filter(may_have_data),
         );
         if !former.is_empty() {
-            return Err(JoinError::FormerMembers(former, self.member_file.clone()));
+            return Err(JoinError::FormerMembers(former, self.former.file.clone()));
         }
+        self.bootstrap.check_pings(now)?;
         let Some(check) = &self.settings.check else {
             return Ok(());
         };

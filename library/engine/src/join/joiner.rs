@@ -1,13 +1,13 @@
 //! The messages of a replica that has not entered a cluster. All times are on the monotonic clock.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
 use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, SnapshotMeta};
 
 use super::bootstrap::Bootstrap;
+use super::discovery::FormerCluster;
 use super::settings::{Mode, Settings};
 use crate::addresses::is_valid_address;
 use crate::error::JoinError;
@@ -17,11 +17,10 @@ const INTERVAL: u64 = 50_000_000;
 /// The time after which a reply is forgotten, in nanoseconds.
 const REPLY_LIFETIME: u64 = 10_000_000_000;
 /// How long the configured addresses of `join` must be silent before others are tried, in
-/// nanoseconds. Another cluster may still list this host.
+/// nanoseconds. An abandoned cluster may still list the same hosts.
 const FALLBACK_DELAY: u64 = 2_000_000_000;
-/// The maximum number of remembered replies, and of addresses that were learned from pings.
+/// The maximum number of remembered replies.
 pub(super) const PEERS_MAX: usize = 256;
-const CONTACTS_MAX: usize = 16;
 
 /// What a replica has on its disk when it requests to join.
 #[derive(Debug)]
@@ -79,11 +78,11 @@ pub struct Joiner {
     /// What the replica has on its disk.
     pub data: Data,
     pub(super) bootstrap: Bootstrap,
-    /// The members in the member file, and its path.
-    pub(super) former: Vec<Member>,
-    pub(super) member_file: PathBuf,
+    pub(super) former: FormerCluster,
     /// The latest addresses from which a member has pinged this replica.
-    contacts: VecDeque<String>,
+    pub(super) contacts: VecDeque<String>,
+    /// The unrelated clusters that have been logged.
+    pub(super) ignored: BTreeSet<u64>,
     pub(super) replies: BTreeMap<ReplicaId, Reply>,
     admission: Option<Admission>,
     /// Since when no peer has replied, and whether that has lasted for [`FALLBACK_DELAY`].
@@ -95,6 +94,8 @@ pub struct Joiner {
     pub next_round: u64,
     /// The messages to send, each with its address.
     pub outbox: Vec<(String, Box<Message>)>,
+    /// The warnings to report.
+    pub warnings: Vec<String>,
 }
 
 littleraft_core::impl_debug!(Joiner { id, data });
@@ -115,9 +116,9 @@ impl Joiner {
             is_witness,
             process,
             data,
-            former: Vec::new(),
-            member_file: PathBuf::new(),
+            former: FormerCluster::default(),
             contacts: VecDeque::new(),
+            ignored: BTreeSet::new(),
             replies: BTreeMap::new(),
             admission: None,
             silent_since: None,
@@ -125,16 +126,8 @@ impl Joiner {
             first_round: 0,
             next_round: 0,
             outbox: Vec::new(),
+            warnings: Vec::new(),
         }
-    }
-
-    /// Adds the members of the member file at `path`, which may have an existing cluster's data.
-    pub fn remember(&mut self, members: &Membership, path: PathBuf) {
-        let joined = members
-            .members
-            .iter()
-            .filter(|it| it.directory_id.is_some());
-        (self.former, self.member_file) = (joined.cloned().collect(), path);
     }
 
     /// Sends no request before this time.
@@ -154,7 +147,7 @@ impl Joiner {
 
     /// Returns the members that this replica expects, as far as it knows any.
     pub fn expected_members(&self) -> &[Member] {
-        match (&self.former[..], &self.data) {
+        match (self.former.followed_members(), &self.data) {
             ([], _) | (_, Data::Restored(_)) => &self.bootstrap.members,
             (former, _) => former,
         }
@@ -179,15 +172,13 @@ impl Joiner {
     pub fn handle(&mut self, now: u64, message: Message) {
         match message.body {
             Body::Ping(ping) if is_valid_address(&ping.source) => {
-                self.contacts.retain(|known| *known != ping.source);
-                self.contacts.push_front(ping.source);
-                self.contacts.truncate(CONTACTS_MAX);
+                self.handle_ping(now, message.cluster, *ping);
             }
             Body::Join(request)
                 if is_valid_address(&request.address) && message.from != self.id =>
             {
                 let reply = JoinReply {
-                    outcome: self.answer(&request),
+                    outcome: self.answer(now, &request),
                     address: request.address.clone(),
                     process: message.process,
                 };
@@ -245,7 +236,7 @@ impl Joiner {
         if now < self.first_round {
             return Outcome::Waiting(JoinError::Backoff);
         }
-        let bootstrap = self.try_bootstrap();
+        let bootstrap = self.try_bootstrap(now);
         Outcome::Waiting(match (bootstrap, self.rejection()) {
             // A cluster that lists this replica takes precedence over a new one.
             (_, Some((by, reason @ (JoinRejection::StillActive | JoinRejection::InProgress)))) => {
@@ -280,7 +271,10 @@ impl Joiner {
         };
         let mut addresses = BTreeMap::new();
         if !self.may_add() || self.has_fallen_back {
-            let listed = [others(&self.former), others(&self.bootstrap.members)];
+            let listed = [
+                others(self.former.followed_members()),
+                others(&self.bootstrap.members),
+            ];
             let learned = listed.into_iter().flatten().chain(self.contacts.clone());
             addresses.extend(learned.map(|address| (address, false)));
         }
@@ -330,8 +324,14 @@ impl Joiner {
     }
 
     fn send(&mut self, address: String, to: MemberId, body: Body) {
+        // An import names a random cluster, so that no existing one admits it and replaces its state.
+        let cluster = if self.has_state_to_import() {
+            self.process
+        } else {
+            self.cluster()
+        };
         let message = Message {
-            cluster: self.cluster(),
+            cluster,
             from: self.id,
             to,
             process: self.process,

@@ -5,7 +5,8 @@
 //!
 //! 1. It has a new, random *directory id*, so it cannot be mistaken for an earlier member with the
 //!    same replica id. It has no vote, and its requests wait (`requests.rs`).
-//! 2. It repeats a *join request* to every address that it knows (`joiner.rs`).
+//! 2. It repeats a *join request* (`joiner.rs`) to the configured addresses, and to the other
+//!    members of their cluster (`discovery.rs`).
 //! 3. A member forwards the request to its leader, which adds the directory as a learner
 //!    (`engine/admission.rs`). If no initial member has a cluster, the *founder* creates one that
 //!    lists all their directories instead (`bootstrap.rs`).
@@ -19,6 +20,7 @@
 //! (`core/src/thesis/membership/replacement.rs`).
 
 mod bootstrap;
+mod discovery;
 mod joiner;
 mod requests;
 mod settings;

@@ -108,18 +108,18 @@ fn sole_initial_member_stops_after_a_second_bootstrap() {
     cluster.enter(founder, &first_membership(2, 1));
     let reason = cluster.await_stop(founder);
     let leader = cluster.leader();
-    assert_eq!(reason, StopReason::ClusterConflict { peer: id(leader) });
+    assert!(matches!(reason, StopReason::ClusterConflict { .. }));
     assert_eq!(cluster.propose(leader, "y"), Ok(2));
 }
 
 /// Returns whether replica 1 of cluster 2 stops at a ping from cluster 1 to `to`.
-fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: Option<u64>) -> bool {
+fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: u64, is_caught_up: bool) -> bool {
     let (own, address) = (MemberId::new(1, 2), voter(0).address);
     let ping = Ping {
         source: voter(1).address,
         target: address.clone(),
         missing: Vec::new(),
-        is_caught_up: true,
+        is_caught_up,
         settings_hash,
         ..Ping::default()
     };
@@ -139,15 +139,18 @@ fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: Option<u64>) -> bool
 }
 
 #[test]
-fn only_the_leader_of_the_original_stops_a_duplicate() {
+fn only_an_original_with_a_leader_stops_a_duplicate() {
     let (sole, old) = (first_membership(2, 1), MemberId::new(1, 1));
-    let hash = Some(sole.membership.settings_hash);
-    assert!(stops(&sole, old, hash));
-    assert!(!stops(&sole, old, None), "the sender is a follower");
-    assert!(!stops(&sole, old, Some(7)), "it has other settings");
-    assert!(!stops(&sole, MemberId::new(3, 3), hash), "another id");
-    assert!(!stops(&sole, MemberId::new(1, 0), hash), "it never joined");
-    assert!(!stops(&sole, MemberId::new(1, 2), hash), "same directory");
+    let hash = sole.membership.settings_hash;
+    assert!(stops(&sole, old, hash, true));
+    assert!(!stops(&sole, old, hash, false), "it has no leader");
+    assert!(!stops(&sole, old, 7, true), "it has other settings");
+    assert!(!stops(&sole, MemberId::new(3, 3), hash, true), "another id");
+    assert!(stops(&sole, MemberId::new(1, 0), hash, true), "added again");
+    assert!(
+        !stops(&sole, MemberId::new(1, 2), hash, true),
+        "same directory"
+    );
 }
 
 #[test]
@@ -158,7 +161,7 @@ fn restored_recovered_or_larger_cluster_is_never_a_duplicate() {
     restored.membership.settings_hash = 2;
     for first in [restored, first_membership(2, 3)] {
         for hash in [original, first.membership.settings_hash] {
-            assert!(!stops(&first, MemberId::new(1, 1), Some(hash)));
+            assert!(!stops(&first, MemberId::new(1, 1), hash, true));
         }
     }
 }

@@ -164,7 +164,8 @@ impl<M: RawStateMachine> Driver<M> {
     fn report_wait(&mut self, reason: &JoinError) {
         let (runtime, now) = (&self.host.runtime, Instant::now());
         runtime.route_to_expected_members();
-        if now >= *self.log_at.get_or_insert(now + LOG_DELAY) && *reason != JoinError::Idle {
+        let is_expected = matches!(reason, JoinError::Idle | JoinError::SoleMember);
+        if now >= *self.log_at.get_or_insert(now + LOG_DELAY) && !is_expected {
             self.log_at = Some(now + LOG_INTERVAL);
             runtime.warn_while_joining(reason);
             if self.node.corruption().is_some() {

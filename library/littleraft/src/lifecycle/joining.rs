@@ -109,7 +109,9 @@ impl<M: RawStateMachine> Node<M> {
             data,
         );
         if let Some(file) = file {
-            joiner.remember(&file.members, self.repairer().member_file_path());
+            let repairer = self.repairer();
+            let is_repairing = file.is_repairing() && repairer.has_inner_copy();
+            joiner.remember(&file.members, repairer.member_file_path(), is_repairing);
         }
         joiner
     }
@@ -124,9 +126,13 @@ impl<M: RawStateMachine> Node<M> {
         let (joiner, now) = (&mut joining.0, host.now().monotonic);
         joiner.expire_check(now);
         inputs.for_each(|input| self.handle(joiner, now, input));
+        self.settings.check_cluster(joiner.cluster())?;
         let outcome = joiner.poll(now);
         for (address, message) in joiner.outbox.drain(..) {
             host.send(&address, message);
+        }
+        for warning in joiner.warnings.drain(..) {
+            self.status.observer.warn(warning);
         }
         match outcome {
             Outcome::Waiting(error) => self.wait(joining, error, now),

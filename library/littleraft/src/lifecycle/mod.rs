@@ -28,7 +28,9 @@ use littleraft_engine::event::Event;
 use littleraft_engine::join::{Admission, Joiner, Requests, Settings};
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
-use littleraft_engine::{Corruption, Engine, EngineInput, OpenLog, StartingReplica, Workers};
+use littleraft_engine::{
+    Corruption, Engine, EngineInput, OpenLog, StartingReplica, Workers, newest_membership,
+};
 
 use self::joining::{Local, PendingRepair};
 use crate::repair::{MemberFile, MemberFileWriter, RepairError, Repairer};
@@ -264,6 +266,15 @@ impl<M: RawStateMachine> Node<M> {
         file: Option<MemberFile>,
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
+        let identity = log.opened.identity;
+        let membership = newest_membership(&log.opened.restored);
+        self.settings.check_cluster(identity.cluster)?;
+        for warning in self
+            .settings
+            .check_membership(identity.member_id(), &membership)?
+        {
+            self.status.observer.warn(warning.into());
+        }
         let replica = match StartingReplica::restore(log, &mut machine) {
             Err(StartError::Storage(StorageError::Corrupt(text)))
                 if self.repair_log(&machine, &text) =>
@@ -306,17 +317,6 @@ impl<M: RawStateMachine> Node<M> {
         if let Some(writer) = &mut member_file {
             writer.record(status, unix_time(host));
             engine.enable_repairs();
-        }
-        if settings
-            .token_hash()
-            .is_some_and(|hash| hash != engine.raft().membership().token_hash)
-        {
-            status.observer.warn(
-                "the configured cluster token differs from the cluster's, so this member would not \
-                 rejoin after a disk loss; configure the token with which the cluster was \
-                 bootstrapped or restored"
-                    .into(),
-            );
         }
         host.start_workers(workers, member_file)?;
         let now = host.now();

@@ -108,7 +108,7 @@ impl Repairer {
         let file = self.read_either_copy()?;
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
-        if was_mounted && !self.is_mounted() && !self.exists(&self.inner_path()) {
+        if was_mounted && !self.is_mounted() && !self.has_inner_copy() {
             let (dir, member_file) = (self.dir.clone(), self.member_file_path());
             return Err(StartError::NotMounted { dir, member_file });
         }
@@ -170,6 +170,10 @@ impl Repairer {
         let parent = outer.and_then(|path| self.disk.device(path.parent()?));
         let own = self.disk.device(&self.dir);
         own.is_some() && own != parent
+    }
+
+    pub(crate) fn has_inner_copy(&self) -> bool {
+        self.exists(&self.inner_path())
     }
 
     fn exists(&self, path: &Path) -> bool {

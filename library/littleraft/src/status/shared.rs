@@ -315,7 +315,10 @@ impl SharedStatus {
         match (&inner.phase, &inner.status.rejected) {
             (Phase::Stopped(_), _) => Unavailable::Stopped,
             (Phase::Opening, Some(rejected)) => Unavailable::Rejected(rejected.clone()),
-            (Phase::Opening, None) => Unavailable::NoLeader,
+            (Phase::Opening, None) => match &inner.status.joining {
+                Some(reason) => Unavailable::Joining(reason.clone().into()),
+                None => Unavailable::NoLeader,
+            },
             _ => Unavailable::Repairing,
         }
     }

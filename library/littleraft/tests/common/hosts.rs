@@ -47,6 +47,12 @@ impl Hosts {
         Self::with(addresses.collect(), Some(MemoryCluster::new()))
     }
 
+    /// Like [`new`](Self::new), with addresses at which a sole initial member waits for pings.
+    pub fn remote() -> Self {
+        let addresses = (1..=HOST_COUNT).map(|host| (host, format!("host-{host}:7001")));
+        Self::with(addresses.collect(), Some(MemoryCluster::new()))
+    }
+
     pub fn tcp() -> Self {
         Self::with(members(HOST_COUNT), None)
     }

@@ -133,8 +133,10 @@ fn wiped_majority_does_not_bootstrap_again() {
 
     let _third = hosts.start(hosts.initial(3, 3));
     for replica in &wiped {
-        let (by, reason) = (3.into(), JoinRejection::NoLeader);
-        await_joining(replica, &JoinError::Rejected { by, reason });
+        await_joining(
+            replica,
+            &JoinError::ExistingCluster(hosts.address(3).into()),
+        );
         assert_eq!(replica.status().cluster_id, 0);
     }
     hosts.assert_data_is_kept(3);
@@ -167,4 +169,17 @@ fn rebuilt_cluster_rejects_old_sessions() {
     let result = outcome(rebuilt.propose_with("b".into(), options));
     assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
     assert!(commands(&rebuilt).is_empty());
+}
+
+#[test]
+fn request_before_the_bootstrap_names_the_missing_members() {
+    let hosts = Hosts::new();
+    let first = hosts.start(with_short_timeout(hosts.initial(1, 3)));
+    let error = outcome(first.propose(FIRST.into())).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("waiting for replica 2, replica 3"),
+        "{error}"
+    );
 }

@@ -30,16 +30,11 @@ fn request_on_an_idle_replica_times_out_with_a_reason() {
     let hosts = Hosts::new();
     let replica = hosts.start(with_short_timeout(hosts.idle(1)));
     let proposed = outcome(replica.propose("a".into()));
-    assert_eq!(proposed, Err(Unavailable::NoLeader.into()));
-    assert_eq!(
-        outcome(replica.read(|_| ())),
-        Err(Unavailable::NoLeader.into())
-    );
+    let idle = || Unavailable::Joining(JoinError::Idle.into());
+    assert_eq!(proposed, Err(idle().into()));
+    assert_eq!(outcome(replica.read(|_| ())), Err(idle().into()));
     let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
-    assert_eq!(
-        outcome(replica.change_members(change)),
-        Err(Unavailable::NoLeader.into())
-    );
+    assert_eq!(outcome(replica.change_members(change)), Err(idle().into()));
     assert_eq!(
         outcome(replica.transfer_leadership(None)),
         Err(Unavailable::NoLeader.into())

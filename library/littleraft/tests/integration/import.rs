@@ -166,7 +166,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
             JoinRejection::OtherAddress(hosts.address(1).into()),
         ),
     ] {
-        let copy = hosts.on(4, 1).members(hosts.members(3)).import();
+        let copy = hosts.on(4, 1).members(hosts.members(3));
         let copy = hosts.start_store(with_token(copy, token));
         await_rejection(&copy, &reason);
         stop([copy]);

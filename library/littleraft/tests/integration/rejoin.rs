@@ -30,6 +30,7 @@ fn wiped_member_rejoins_and_votes() {
         assert_ne!(status.members[2].directory_id, old_directory);
         assert!(status.repair.unwrap().cause.contains("was empty"));
         await_voters(&second);
+        assert!(!(1..=3).any(|host| hosts.has_reported(host, "still responds")));
         stop([first]);
         propose(&third, "without the first member");
     });

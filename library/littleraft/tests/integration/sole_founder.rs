@@ -2,11 +2,12 @@
 
 use littleraft::Replica;
 use littleraft::error::{JoinError, StartError, StopReason};
+use littleraft::membership::MemberChange;
 
 use crate::common::hosts::{
-    FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands,
+    FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, outcome, stop, until};
+use crate::common::{Journal, check_without_stall, outcome, stop, until};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
@@ -94,4 +95,39 @@ fn first_member_of_a_grown_duplicate_stops() {
         "{reason}"
     );
     assert_eq!(original.each_ref().map(commands), [[FIRST]; 2]);
+}
+
+#[test]
+fn wiped_first_member_waits_for_pings_and_rejoins() {
+    check_without_stall(|| {
+        let hosts = Hosts::remote();
+        grow_and_stop(&hosts);
+        hosts.wipe(1);
+        let _others = start_others(&hosts);
+        let first = hosts.start(hosts.initial(1, 1));
+        match outcome(first.propose("next".into())) {
+            Ok(2) => Ok(()),
+            other => Err(format!("unexpected outcome: {other:?}")),
+        }
+    });
+}
+
+#[test]
+fn duplicate_stops_if_its_first_member_is_added_again() {
+    let hosts = Hosts::new();
+    grow_and_stop(&hosts);
+    hosts.wipe(1);
+    let [second, _third] = start_others(&hosts);
+    remove(&second, 1);
+    let change = MemberChange::new().add(1, hosts.address(1));
+    outcome(second.change_members(change.no_wait_for_promotion())).unwrap();
+    hosts.hub().cut(2, 1);
+    hosts.hub().cut(3, 1);
+    let duplicate = hosts.start(hosts.initial(1, 1));
+    hosts.hub().heal();
+    let reason = await_stop(&duplicate);
+    assert!(
+        matches!(reason, StopReason::ClusterConflict { .. }),
+        "{reason}"
+    );
 }

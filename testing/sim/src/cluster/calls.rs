@@ -76,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that each proposal error reports its real cause.
     pub(super) fn check_errors(&mut self) {
-        use Unavailable::{Busy, DiskFull, NoLeader, Rejected, Repairing};
+        use Unavailable::{Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
         for (then, error) in std::mem::take(&mut self.clients.errors) {
             // Any error is acceptable if the replica has stopped since the command was submitted.
             let Some(now) = self
@@ -95,7 +95,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 {
                     true
                 }
-                ProposeError::Unavailable(NoLeader | Rejected(_)) => is_late,
+                ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
                 ProposeError::TermMismatch { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
                 }

@@ -220,6 +220,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             join_at: join_at.map(|peer| self.network.address_of(*peer)).collect(),
             cluster: None,
             imports: self.imports(id),
+            is_durable: self.stored_every > 0,
             check: None,
             timeout: setup.engine.timeout,
         }

@@ -18,7 +18,7 @@ use super::{Data, Joiner, Mode, Outcome, Settings};
 use crate::Context;
 use crate::encoding::Encoding;
 use crate::error::JoinError;
-use crate::identity::token_hash;
+use crate::identity::{address_hashes, token_hash};
 use crate::raw::{InMemory, RawStateMachine};
 
 const SECOND: u64 = 1_000_000_000;
@@ -77,6 +77,7 @@ fn settings(id: u64) -> Settings {
         join_at: Vec::new(),
         cluster: None,
         imports: false,
+        is_durable: false,
         check: None,
         timeout: Duration::from_secs(5),
     }
@@ -240,7 +241,9 @@ fn other_backup_blocks_a_bootstrap() {
 #[test]
 fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
     let mut network = Network::new([1, 2, 3].map(empty));
-    network.get(3).remember(&membership(4), "members".into());
+    network
+        .get(3)
+        .remember(&membership(4), "members".into(), false);
     assert_eq!(network.run(1), rejected(3, JoinRejection::NotReady));
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(3), Err(error));
@@ -251,7 +254,9 @@ fn member_file_blocks_a_bootstrap_until_its_members_are_empty() {
 #[test]
 fn former_member_with_a_state_but_no_log_blocks_a_bootstrap() {
     let mut network = Network::new([empty(1), empty(2), empty(3), idle(4)]);
-    network.get(1).remember(&membership(4), "members".into());
+    network
+        .get(1)
+        .remember(&membership(4), "members".into(), false);
     network.get(4).data = Data::StateOnly(CLUSTER);
     let error = JoinError::FormerMembers(vec![ReplicaId(4)], "members".into());
     assert_eq!(network.run(1), Err(error));
@@ -451,13 +456,13 @@ fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
         (settings.mode, settings.members) = (Mode::Join, Vec::new());
         settings.join_at = vec!["2".into()];
     });
-    joiner.remember(&membership(3), "members".into());
+    joiner.remember(&membership(3), "members".into(), false);
     let ping = Ping {
         source: "4".into(),
         target: "1".into(),
         missing: Vec::new(),
         is_caught_up: true,
-        settings_hash: None,
+        address_hashes: address_hashes(&voters(4)),
         ..Ping::default()
     };
     let rejection = reply(CLUSTER, JoinOutcome::Rejected(JoinRejection::NoLeader));
