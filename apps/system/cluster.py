@@ -136,7 +136,7 @@ class Member(Process):
     def corrupt_log(self):
         """Kills the member, and flips a bit in its log."""
         self.kill()
-        segment = min(self.data.glob("0*.log"))
+        segment = min(self.data.glob("0*.wal"))
         with segment.open("r+b") as file:
             # This offset is in one of the first batches, so it cannot be part of a torn write.
             file.seek(150)

@@ -32,7 +32,7 @@ def lines(port):
 
 def flip_bit(directory, text):
     """Flips one bit of `text` in a replica's WAL."""
-    for file in pathlib.Path(directory).rglob("*.log"):
+    for file in pathlib.Path(directory).rglob("*.wal"):
         data = bytearray(file.read_bytes())
         at = data.find(text)
         if at >= 0:

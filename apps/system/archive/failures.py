@@ -51,7 +51,7 @@ def start_store(scene):
 
 
 def check_gap(scene, cluster, lost):
-    kept = sum(file.stat().st_size for file in cluster.members[0].data.glob("*.log"))
+    kept = sum(file.stat().st_size for file in cluster.members[0].data.glob("*.wal"))
     assert kept < 400_000_000, f"the log has {kept} bytes"
     assert "GAP" in scene.run("archive", "list", "--archive-url", URL).stdout
     refused = scene.run("snapshot", "restore", URL, "--dry-run", "--at", spelled(lost), check=False)

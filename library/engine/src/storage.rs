@@ -134,8 +134,7 @@ pub trait SnapshotFiles: Send + Sync + 'static {
     /// Fails if the snapshot does not exist or cannot be read.
     fn open(&self, position: LogId) -> Result<Box<dyn SnapshotStream>, StorageError>;
 
-    /// Removes the snapshots up to and including `index`, which a durable state machine no longer
-    /// needs.
+    /// Removes the snapshots up to and including `index`, which are no longer needed.
     ///
     /// # Errors
     ///

@@ -29,12 +29,14 @@ pub struct Config {
     /// A token that keeps replicas of different deployments apart. Use the same value on all
     /// replicas. A cluster admits no replica with a different token, unless that replica uses
     /// [`join`](crate::Builder::join), and either its token is empty or it has just been added.
+    /// A replica refuses to start if its data directory has both another token and another address.
     pub token: String,
     /// The initial members that are [witnesses](crate::membership::Witness). Use the same value on
     /// all replicas.
     pub witnesses: Vec<ReplicaId>,
     /// The id of the cluster to join, from [`Status::cluster_id`](crate::status::Status). If it is
-    /// set, the replica neither joins any other cluster nor bootstraps one.
+    /// set, the replica neither joins any other cluster nor bootstraps one, and refuses to start
+    /// with the data of another. Update it after a quorum-loss recovery or a restore.
     pub cluster_id: Option<u64>,
 
     /// Whether the replica repairs corrupt data, which requires the built-in storage. Defaults to
@@ -65,7 +67,7 @@ pub struct Config {
 
     /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
     /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
-    /// it.
+    /// it. If disk space is low, snapshots are taken earlier.
     pub snapshot_bytes: RangeInclusive<usize>,
     /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
     /// limit. Durable state machines ignore it.
@@ -78,7 +80,7 @@ pub struct Config {
     ///
     /// If neither option is set, a replica with an in-memory state machine retains the log back to
     /// the previous snapshot. A replica with a durable state machine retains 10,000 entries or 64
-    /// MiB, whichever is less.
+    /// MiB, whichever is less. Fewer entries are retained if disk space is low.
     pub retained_entries: Option<u64>,
     /// The total size of the applied entries that the log retains, in bytes, subject to
     /// [`retained_entries`](Self::retained_entries).

@@ -419,6 +419,7 @@ fn newest_snapshot(
     log: &Restored,
 ) -> Result<Option<SnapshotMeta>, RecoverError> {
     let newest = snapshots.newest(LogId::default())?;
+    newest.unreadable.map_or(Ok(()), Err)?;
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let best = found.as_ref().map_or(0, |base| base.position.index);
     let passed_over = snapshots.list()?.into_iter().filter(|at| at.index > best);

@@ -13,6 +13,7 @@ use crate::identity;
 use crate::log_state::LogState;
 use crate::manifest::Manifest;
 use crate::segment::segment_number;
+use crate::snapshot;
 
 /// The readable part of a stopped replica's data directory. The directory stays locked until this
 /// value is dropped.
@@ -22,7 +23,7 @@ pub struct CorruptDirectory {
     pub identity: Option<Identity>,
     /// The hard state before the first corruption.
     pub hard_state: HardState,
-    /// The names of the log's files and subdirectories, in the order in which they must be deleted.
+    /// The relative paths of the log's files, in the order in which they must be deleted.
     /// This order ensures that a partially deleted log is always detected as corrupt.
     pub names: Vec<String>,
     _lock: Option<Box<dyn DiskLock>>,
@@ -60,6 +61,10 @@ impl CorruptDirectory {
             None => Default::default(),
         };
         let mut names = disk.list(dir).map_err(failed)?;
+        if names.iter().any(|name| name == "snapshots") {
+            let snapshots = disk.list(&dir.join("snapshots")).map_err(failed)?;
+            names.extend(snapshots.iter().map(|name| format!("snapshots/{name}")));
+        }
         names.retain(|name| deletion_rank(name).is_some());
         names.sort_by_key(|name| deletion_rank(name));
         Ok(Self {
@@ -84,7 +89,12 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
 fn deletion_rank(name: &str) -> Option<u8> {
     match name {
         "manifest" => Some(0),
-        "snapshots" => Some(1),
+        _ if name
+            .strip_prefix("snapshots/")
+            .is_some_and(snapshot::is_own_file) =>
+        {
+            Some(1)
+        }
         _ if segment_number(name).is_some() => Some(2),
         "identity" => Some(3),
         _ => None,

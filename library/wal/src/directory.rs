@@ -15,12 +15,12 @@ use crate::disk::{Disk, DiskLock};
 use crate::error::{Corruption, OpenError};
 use crate::identity;
 use crate::log_state::LogState;
-use crate::maintenance::{Shared, reserve};
+use crate::maintenance::{PREPARED_NAME, Shared, reserve};
 use crate::manifest::{LogOffset, Manifest, SegmentList};
 use crate::record::Record;
 use crate::segment::{
-    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, segment_number,
-    segment_path,
+    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, file_number,
+    segment_number, segment_path,
 };
 
 const FIRST_SEGMENT: u64 = 1;
@@ -125,15 +125,15 @@ pub(crate) fn remove_leftovers(
         if let Some(number) = number.filter(|number| *number > listed.last) {
             check_unlisted(disk, &path, number, shared.directory_id, manifest.path())?;
         }
-        if name.ends_with(".recycled") && recycled.len() < 2 {
+        let is_recycled = file_number(&name, ".recycled").is_some();
+        if is_recycled && recycled.len() < 2 {
             let length = disk.open(&path).and_then(|file| file.length());
             if length.map_err(failed)? == shared.options.segment_bytes() {
                 recycled.push(path);
                 continue;
             }
         }
-        let ours = number.is_some() || name.ends_with(".recycled") || name.ends_with(".tmp");
-        if ours {
+        if number.is_some() || is_recycled || name == PREPARED_NAME {
             disk.remove(&path).map_err(failed)?;
         }
     }

@@ -15,11 +15,13 @@ use crate::segment::{Segment, segment_path};
 use crate::{Appended, Options};
 
 const FILL_BYTES: u64 = 1 << 20;
-const PREPARED_NAME: &str = "prepared.tmp";
+pub(crate) const PREPARED_NAME: &str = "prepared.wal.tmp";
 const RECYCLED_MAX: usize = 2;
 /// If a new segment would leave less free space than this, the segment is created with the minimum
 /// size. This keeps some space available for the operations that free disk space.
 const LEFT_BYTES: u64 = 64 << 20;
+/// A new segment takes at most this fraction of the free space, which the next snapshot needs.
+const FREE_SPACE_DIVISOR: u64 = 16;
 /// The size of new segments doubles each time the log grows by this many segments, up to
 /// `DOUBLED_BYTES_MAX`.
 const SEGMENTS_BEFORE_DOUBLING: usize = 64;
@@ -382,9 +384,13 @@ impl Shared {
             .next_multiple_of(4096)
             .max(self.options.first_bytes())
             .min(planned);
-        let free = self.disk.free_bytes(&self.dir);
-        let is_scarce = free.is_some_and(|free| free < planned + LEFT_BYTES);
-        let mut bytes = if is_scarce { least } else { planned };
+        let mut bytes = match self.disk.free_bytes(&self.dir) {
+            Some(free) if free < planned + LEFT_BYTES => least,
+            Some(free) => (free / FREE_SPACE_DIVISOR)
+                .next_multiple_of(4096)
+                .clamp(least, planned),
+            None => planned,
+        };
         loop {
             match reserve(&*self.disk, &path, bytes, fill) {
                 Ok(file) => return Ok((file, path, bytes)),

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use littleraft_core::{Identity, Restored};
@@ -168,26 +168,20 @@ impl OfflineWal {
         state.recycled = remove_leftovers(shared, &state.manifest)?;
         write_again(active, self.newest_batch)
             .map_err(|error| OpenError::io(&active.path, error))?;
-        store_identity(shared, &self.found.identity, &mut state.recycled)?;
+        store_identity(shared, &self.found.identity)?;
         drop(state);
         Ok((self.wal, self.found))
     }
 }
 
-/// Stores the identity file. If the disk is full, it deletes the recycled files and retries.
-fn store_identity(
-    Shared { disk, dir, .. }: &Shared,
-    identity: &Identity,
-    recycled: &mut Vec<PathBuf>,
-) -> Result<(), OpenError> {
-    let store = || identity::store(&**disk, dir, identity);
-    let mut stored = store();
-    if !recycled.is_empty() && stored.as_ref().is_err_and(is_full) {
-        for path in recycled.drain(..) {
-            let removed = disk.remove(&path);
-            removed.map_err(|error| OpenError::io(&path, error))?;
+/// Stores the identity file. On a full disk, it keeps an existing file with the same content, which
+/// was synced before it was renamed into place.
+fn store_identity(Shared { disk, dir, .. }: &Shared, identity: &Identity) -> Result<(), OpenError> {
+    let stored = match identity::store(&**disk, dir, identity) {
+        Err(error) if is_full(&error) && identity::load(&**disk, dir)? == Some(*identity) => {
+            disk.sync_dir(dir)
         }
-        stored = store();
-    }
+        stored => stored,
+    };
     stored.map_err(|error| OpenError::io(&identity::path(dir), error))
 }

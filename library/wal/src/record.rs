@@ -5,7 +5,8 @@
 //! kind [u8; 8] | version u32 | checksum u32 | length u32 | value (CBOR) | zero padding
 //! ```
 //!
-//! The length counts the value and the padding, and the checksum covers everything after itself.
+//! The length counts the value and the padding, and the checksum covers the version and everything
+//! after itself.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft_core::{Codec, DecodeError};
@@ -14,7 +15,7 @@ use crate::FORMAT_VERSION;
 
 /// The size of the fields before the value.
 const PREFIX_BYTES: usize = 20;
-/// The offset of the first byte that the checksum covers.
+/// The offset of the first byte after the checksum.
 const CHECKED_FROM: usize = 16;
 
 /// The reason why some bytes are not a record of the expected kind.
@@ -47,7 +48,7 @@ pub(crate) trait Record: Codec {
 
         let length = (record.len() - PREFIX_BYTES) as u32;
         (&mut record[CHECKED_FROM..]).put_u32_le(length);
-        let checksum = crc32c::crc32c(&record[CHECKED_FROM..]);
+        let checksum = versioned_checksum(&record[CHECKED_FROM..]);
         let mut prefix = &mut record[..CHECKED_FROM];
         prefix.put_slice(Self::KIND);
         prefix.put_u32_le(FORMAT_VERSION);
@@ -62,16 +63,24 @@ pub(crate) trait Record: Codec {
             return Err(InvalidRecord::Length);
         }
         let (version, checksum, length) = (rest.get_u32_le(), rest.get_u32_le(), rest.get_u32_le());
-        // The version comes first, because another version may have another layout.
-        if version != FORMAT_VERSION {
+        let value = rest.get(..length as usize);
+        let expected =
+            value.map(|value| versioned_checksum(&bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]));
+        // Another version may have another layout. If the checksum is valid for this version,
+        // however, the version field is corrupt.
+        if version != FORMAT_VERSION && expected != Some(checksum) {
             return Err(InvalidRecord::Version(version));
         }
-        let value = rest.get(..length as usize).ok_or(InvalidRecord::Length)?;
-        if crc32c::crc32c(&bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]) != checksum {
+        let value = value.ok_or(InvalidRecord::Length)?;
+        if version != FORMAT_VERSION || expected != Some(checksum) {
             return Err(InvalidRecord::Checksum);
         }
         Ok(Self::decode(&mut Bytes::copy_from_slice(value))?)
     }
+}
+
+fn versioned_checksum(bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&FORMAT_VERSION.to_le_bytes()), bytes)
 }
 
 #[cfg(test)]

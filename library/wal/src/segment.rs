@@ -115,7 +115,7 @@ impl BatchHeader {
 }
 
 pub(crate) fn segment_name(number: u64) -> String {
-    format!("{number:016x}.log")
+    format!("{number:016x}.wal")
 }
 
 pub(crate) fn segment_path(dir: &Path, number: u64) -> PathBuf {
@@ -124,7 +124,12 @@ pub(crate) fn segment_path(dir: &Path, number: u64) -> PathBuf {
 
 /// Parses the segment number from a file name.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
-    let digits = name.strip_suffix(".log")?;
+    file_number(name, ".wal")
+}
+
+/// Parses a file name that consists of 16 hex digits and `suffix`.
+pub(crate) fn file_number(name: &str, suffix: &str) -> Option<u64> {
+    let digits = name.strip_suffix(suffix)?;
     let number = u64::from_str_radix(digits, 16).ok()?;
-    (segment_name(number) == name).then_some(number)
+    (format!("{number:016x}") == digits).then_some(number)
 }

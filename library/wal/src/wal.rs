@@ -28,7 +28,7 @@ const BUFFER_BYTES_KEPT: usize = 4 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The full size of a segment, at least 1 KiB. The first segment is 1 MiB, and sizes double
-    /// until they reach this value.
+    /// until they reach this value, or a sixteenth of the free space.
     pub segment_bytes: u64,
     /// The size limit for the newest entries that [`Wal::open`] returns, measured by
     /// [`Entry::bytes`]. The last entry is always included.

@@ -128,7 +128,7 @@ fn append_takes_one_write_and_one_fsync() {
     let trace = fs::read_to_string(&trace).expect("reads");
     let calls: Vec<&str> = trace
         .lines()
-        .filter(|line| line.contains(".log>"))
+        .filter(|line| line.contains(".wal>"))
         .collect();
     let calls = calls.iter().map(|line| {
         let name = ["pwrite64(", "fdatasync("]

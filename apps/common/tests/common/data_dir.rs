@@ -139,7 +139,7 @@ pub fn check_quorum_loss_is_recovered(
 fn remove_log(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "log") {
+        if path.extension().is_some_and(|extension| extension == "wal") {
             fs::remove_file(path).unwrap();
         }
     }

@@ -68,7 +68,7 @@ fn traces(server: &Server) -> Vec<String> {
 
 /// Returns the Unix time at which the log was synced after the write of `key`.
 fn flushed(thread: &str, key: &str) -> Option<f64> {
-    let mut calls = thread.lines().filter(|line| line.contains(".log>"));
+    let mut calls = thread.lines().filter(|line| line.contains(".wal>"));
     calls.find(|line| line.contains(" pwrite64(") && line.contains(key))?;
     let flush = calls.next().filter(|line| line.contains(" fdatasync("))?;
     let (call, took) = flush.strip_suffix('>')?.rsplit_once('<')?;

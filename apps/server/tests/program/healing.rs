@@ -313,7 +313,7 @@ fn member_with_a_truncated_log_does_not_vote() {
     soon(&three[2].client_url, &["put", "newest", "acknowledged"]);
     three[1].kill();
     three[2].kill();
-    let segment = data(&three[2]).join("0000000000000001.log");
+    let segment = data(&three[2]).join("0000000000000001.wal");
     let bytes = fs::read(&segment).expect("reads");
     let at = bytes
         .windows(12)

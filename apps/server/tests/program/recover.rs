@@ -246,10 +246,10 @@ fn unrecoverable_directory_is_reported() {
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.
         ("manifest", &[0, 4096], 3, "manifest is corrupt at byte 0"),
         (
-            "0000000000000001.log",
+            "0000000000000001.wal",
             &[110],
             3,
-            "0000000000000001.log is corrupt at byte 96",
+            "0000000000000001.wal is corrupt at byte 96",
         ),
     ];
     for (file, offsets, code, logged) in files {

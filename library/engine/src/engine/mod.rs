@@ -205,6 +205,9 @@ impl<M: RawStateMachine> Engine<M> {
                     self.addresses.handle_unreachable(now.monotonic, peer);
                     self.update_majority();
                 }
+                if let Input::HasDiskSpace(false) = input {
+                    self.outputs.apply.push(ApplyWork::FreeSpace);
+                }
                 self.events.inspect_input(&input);
                 self.raft.step(now, input);
             }
@@ -409,6 +412,10 @@ impl<M: RawStateMachine> Engine<M> {
             self.propose_internal(now, EntryKind::Digest, command.to_bytes());
         }
         self.raft.step(now, Input::Applied(applied.index));
+        if let Some(index) = applied.verified {
+            self.compaction.verified(index);
+            self.compact(now);
+        }
         if let Some(durable) = applied.durable {
             self.compaction.stored(durable);
             self.compact(now);

@@ -41,6 +41,11 @@ const UNSYNCED_MAX: (u64, usize) = (100_000, 256 << 20);
 const NOT_SYNCED: &str = "the state machine does not become durable, so the log keeps growing; \
                           implement `DurableStateMachine::sync`";
 
+/// The free space that the log needs for its next segments, in bytes.
+const LOG_RESERVE_BYTES: usize = 4 << 20;
+/// The minimum log growth before an early snapshot, in bytes. A smaller one would free no segment.
+const EARLY_BYTES_MIN: usize = 1 << 20;
+
 /// The owner of the state machine, and the only component that modifies it.
 pub struct Applier<M: RawStateMachine> {
     state: Replicated<M>,
@@ -65,8 +70,10 @@ pub struct Applier<M: RawStateMachine> {
     snapshot_requests: Vec<(u64, Responder<u64, ReadError>)>,
     /// The newest saved snapshot. Always `None` for a durable state machine.
     newest: Option<SnapshotMeta>,
-    /// The total size of applied entries, in bytes, at which the next snapshot is taken.
-    due_bytes: usize,
+    /// The size of that snapshot, in bytes.
+    newest_bytes: usize,
+    /// The index of the last snapshot that was read back in order to free disk space.
+    checked: u64,
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
     received: Option<u64>,
@@ -123,6 +130,8 @@ pub enum ApplyWork<M: RawStateMachine> {
     Snapshot(Responder<u64, ReadError>),
     /// Report the result of saving a snapshot, so that the next snapshot can be taken.
     Saved(Result<SnapshotMeta, Arc<str>>),
+    /// Free disk space if possible, because the disk is full.
+    FreeSpace,
     /// Export entries or a view of the state.
     Export(Export<M>),
 }
@@ -151,6 +160,8 @@ pub struct Applied {
     pub bytes: usize,
     /// The durable index, if a durable state machine was polled.
     pub durable: Option<u64>,
+    /// The index of a verified snapshot, before which no entries are retained because space is low.
+    pub verified: Option<u64>,
     /// The free space on the log's disk in bytes, if known.
     pub free_bytes: Option<u64>,
     /// A state digest to report to the other replicas.
@@ -203,7 +214,8 @@ impl<M: RawStateMachine> Applier<M> {
             durable: 0,
             newest,
             installed: 0,
-            due_bytes: 0,
+            newest_bytes: 0,
+            checked: 0,
             received,
             shared_applied: Arc::new(state.position().index.into()),
             state,
@@ -220,7 +232,7 @@ impl<M: RawStateMachine> Applier<M> {
             until_install: None,
             observer: None,
         };
-        applier.plan_next();
+        applier.measure_newest();
         applier.remove_staged();
         applier
     }
@@ -258,7 +270,7 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Batch(mut batch) => {
                 done.applied = Some(self.apply_batch(&mut batch, should_yield)?);
-                done.job = self.snapshot_if_due();
+                self.limit_disk_usage(&mut done, false);
                 done.rest = self.rest_of(batch).map(ApplyWork::Batch);
             }
             ApplyWork::Install(base) => {
@@ -293,7 +305,7 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::Snapshot(answer) => {
                 self.snapshot_requests
                     .push((self.state.position().index, answer));
-                done.job = self.snapshot_if_due();
+                self.limit_disk_usage(&mut done, false);
             }
             ApplyWork::Saved(saved) => {
                 self.saving = false;
@@ -301,11 +313,12 @@ impl<M: RawStateMachine> Applier<M> {
                     Ok(base) => (self.newest, self.snapshot_error) = (Some(base), None),
                     Err(cause) => self.reject_snapshots(cause),
                 }
-                self.plan_next();
+                self.measure_newest();
                 // Check now whether the next snapshot is already due, because an idle replica would
                 // not check again.
-                done.job = self.snapshot_if_due();
+                self.limit_disk_usage(&mut done, false);
             }
+            ApplyWork::FreeSpace => self.limit_disk_usage(&mut done, true),
             ApplyWork::Export(export) => export(Ok(self)),
         }
         Ok(done)
@@ -453,6 +466,7 @@ impl<M: RawStateMachine> Applier<M> {
             index: self.state.position().index,
             bytes: self.since_bytes - before,
             durable: self.durable_if_due()?,
+            verified: None,
             free_bytes: self.reader.free_bytes(),
             digest_report: self.state.take_digest_report(),
             is_comparison_due: self.state.is_comparison_due(),
@@ -526,7 +540,7 @@ impl<M: RawStateMachine> Applier<M> {
         } else {
             self.newest = Some(base.clone())
         }
-        self.plan_next();
+        self.measure_newest();
         self.publish_applied();
         (self.since_count, self.since_bytes) = (0, 0);
         self.durable = base.position.index;
@@ -540,6 +554,7 @@ impl<M: RawStateMachine> Applier<M> {
             index: self.applied().index,
             bytes: 0,
             durable: None,
+            verified: None,
             free_bytes: self.reader.free_bytes(),
             digest_report: None,
             is_comparison_due: self.state.is_comparison_due(),
@@ -589,6 +604,10 @@ impl<M: RawStateMachine> Applier<M> {
         let (entries, bytes) = self.poll_durable();
         if entries >= self.config.snapshot_entries.min(UNSYNCED_MAX.0)
             || bytes >= self.config.snapshot_bytes.1.min(UNSYNCED_MAX.1)
+            || self
+                .reader
+                .free_bytes()
+                .is_some_and(|free| bytes as u64 > free / 2)
         {
             self.sync()?;
         }
@@ -648,20 +667,53 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Sets the threshold for the next snapshot based on the size of the newest snapshot.
-    fn plan_next(&mut self) {
+    fn measure_newest(&mut self) {
         let newest = self.newest.as_ref();
         let stream = newest.and_then(|base| self.snapshots.open(base.position).ok());
         let length = stream.and_then(|mut stream| stream.seek(SeekFrom::End(0)).ok());
-        let length = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
-        let (least, greatest) = self.config.snapshot_bytes;
-        self.due_bytes = length.max(least).min(greatest);
+        self.newest_bytes = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
     }
 
-    fn snapshot_if_due(&mut self) -> Option<SnapshotJob<M::Snapshot>> {
+    /// Takes a snapshot if one is due. If space is low, that happens early, and only the newest
+    /// snapshot is kept, because a replica without room for the next one can never compact its log.
+    fn limit_disk_usage(&mut self, done: &mut ApplyOutcome<M>, is_full: bool) {
+        let free = done
+            .applied
+            .map_or_else(|| self.reader.free_bytes(), |batch| batch.free_bytes);
+        let free = free.unwrap_or(u64::MAX);
+        // The state may have grown as much as the log, which keeps growing during the snapshot.
+        let size = self.newest_bytes as u64;
+        let is_low = is_full || free < 2 * size + (self.since_bytes + LOG_RESERVE_BYTES) as u64;
+        if let Some(index) = is_low.then(|| self.drop_older_snapshot()).flatten() {
+            done.applied.get_or_insert_with(|| self.progress()).verified = Some(index);
+        }
+        let is_worthwhile = self.since_bytes >= EARLY_BYTES_MIN.max(self.newest_bytes / 4);
+        done.job = self.snapshot_if_due(is_low && is_worthwhile && free > size);
+    }
+
+    /// Reads the newest snapshot back, once. If it is intact, deletes the older one and returns the
+    /// index of the newest. Nothing is deleted in favor of a copy that has not been verified.
+    fn drop_older_snapshot(&mut self) -> Option<u64> {
+        let newest = self.newest.as_ref()?.position;
+        if std::mem::replace(&mut self.checked, newest.index) == newest.index {
+            return None;
+        }
+        let dropped = self.snapshots.open(newest).and_then(|mut stream| {
+            io::copy(&mut stream, &mut io::sink())?;
+            self.snapshots.remove_up_to(newest.index - 1)
+        });
+        if let Err(error) = &dropped {
+            self.warn(format!("cannot free disk space: {error}"));
+        }
+        dropped.is_ok().then_some(newest.index)
+    }
+
+    fn snapshot_if_due(&mut self, is_early: bool) -> Option<SnapshotJob<M::Snapshot>> {
         self.answer_snapshot_requests();
-        let due = self.since_count >= self.config.snapshot_entries
-            || self.since_bytes >= self.due_bytes
+        let (least, greatest) = self.config.snapshot_bytes;
+        let due = is_early
+            || self.since_count >= self.config.snapshot_entries
+            || self.since_bytes >= self.newest_bytes.max(least).min(greatest)
             || !self.snapshot_requests.is_empty();
         if self.state.is_durable() || self.saving || !due {
             return None;

@@ -114,6 +114,11 @@ impl Compaction {
         }
     }
 
+    /// Records that the snapshot at `index` is intact, and that there is no space for older entries.
+    pub fn verified(&mut self, index: u64) {
+        self.free = self.free.max(index);
+    }
+
     /// Records that the log was reset by a received snapshot at `index`.
     pub fn installed(&mut self, index: u64) {
         self.remember(index);

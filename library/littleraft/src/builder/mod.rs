@@ -126,6 +126,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// cluster. A replica that has a cluster resumes as its member, whatever the list says. The
     /// addresses must be reachable by the other replicas, so use [`listen`](Self::listen) to bind
     /// to `0.0.0.0`.
+    ///
+    /// A sole member first waits two seconds, in case it has lost its volume and its cluster has
+    /// grown. It does not wait at a loopback address, or at a plain name such as `"first"`.
     pub fn members<I, A>(mut self, members: impl IntoIterator<Item = (I, A)>) -> Self
     where
         I: Into<ReplicaId>,
@@ -182,6 +185,8 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// The replica also writes the small file `<dir>.member` next to it, which lists the other
     /// members in case the directory is lost. Never start a replica from a copy of the directory.
+    /// The library deletes no files of the application, except in the
+    /// [`state_dir`](Self::state_dir) of a durable state machine.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(dir.into());
         self
@@ -190,8 +195,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the directory of a durable state machine. Defaults to `state` in the
     /// [`data_dir`](Self::data_dir).
     ///
-    /// The library creates the directory, and renames it during a repair, so it must not
-    /// be a mount point or contain unrelated files.
+    /// The library creates the directory, and renames it during a repair, so it must not contain
+    /// unrelated files. Starting fails if it is a mount point or contains the data directory.
     pub fn state_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.state_dir = Some(dir.into());
         self
@@ -201,9 +206,13 @@ impl<M: RawStateMachine> Builder<M> {
     /// the initial member with the lowest id that is not a witness, and its state is whatever the
     /// factory returns or opens. All other members receive a snapshot.
     ///
-    /// The setting has no effect on any other replica, or once there is a cluster, so all replicas
-    /// can share it. Another replica with existing data on disk stops with
+    /// The setting has no effect on any other replica, or once the founder has a cluster, so all
+    /// replicas can share it. Another replica with existing data on disk stops with
     /// [`ExistingState`](crate::error::StartError::ExistingState).
+    ///
+    /// A founder with a state to import never joins an existing cluster. A state in memory always
+    /// counts as one, so remove the setting after the bootstrap, or the founder will not rejoin
+    /// after a disk loss.
     pub fn import(mut self) -> Self {
         self.imports = true;
         self
@@ -388,7 +397,9 @@ impl<M: RawStateMachine> Builder<M> {
         factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.check()?;
-        if self.plan_repairs().is_none() {
+        if let Some(repairer) = self.plan_repairs() {
+            repairer.check_layout()?;
+        } else {
             tracing::warn!(
                 id = %self.id,
                 "self-healing is off or the storage is custom, so corruption is not repaired"

@@ -1,6 +1,6 @@
 //! The settings for repairs.
 
-use littleraft_engine::raw::RawStateMachine;
+use littleraft_engine::raw::{Kind, RawStateMachine};
 
 use super::Builder;
 use crate::repair::Repairer;
@@ -20,7 +20,7 @@ impl<M: RawStateMachine> Builder<M> {
             return None;
         }
         Some(Repairer {
-            state: self.chosen_state_dir(),
+            state: M::Kind::IS_DURABLE.then(|| self.chosen_state_dir()),
             repairs_per_day: self.config.repairs_per_day,
             ..Repairer::new(self.chosen_data_dir())
         })

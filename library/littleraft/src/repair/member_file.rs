@@ -108,7 +108,7 @@ impl Repairer {
         let file = self.read_either_copy()?;
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
-        if was_mounted && !self.is_mounted() && !self.has_inner_copy() {
+        if was_mounted && !self.is_mount_point(&self.dir) && !self.has_inner_copy() {
             let (dir, member_file) = (self.dir.clone(), self.member_file_path());
             return Err(StartError::NotMounted { dir, member_file });
         }
@@ -165,11 +165,10 @@ impl Repairer {
         let _ = self.outer_path().map(|path| self.disk.remove(&path));
     }
 
-    pub(super) fn is_mounted(&self) -> bool {
-        let outer = self.outer_path();
-        let parent = outer.and_then(|path| self.disk.device(path.parent()?));
-        let own = self.disk.device(&self.dir);
-        own.is_some() && own != parent
+    /// Returns the path of the inner copy, if another kind of file is in its place.
+    pub(super) fn foreign_inner_copy(&self) -> Option<PathBuf> {
+        let start = self.disk.read_file(&self.inner_path(), HEADER.len()).ok()?;
+        (start != HEADER).then(|| self.inner_path())
     }
 
     pub(crate) fn has_inner_copy(&self) -> bool {

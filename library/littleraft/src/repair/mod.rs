@@ -10,6 +10,7 @@
 //! diverged state is never repaired, because that would hide a bug in `apply`.
 
 mod error;
+mod layout;
 mod local;
 mod member_file;
 mod quarantine;
@@ -41,7 +42,7 @@ pub struct Repairer {
     /// The data directory.
     pub dir: PathBuf,
     /// The directory of a durable state machine, which a repair moves aside.
-    pub state: PathBuf,
+    pub state: Option<PathBuf>,
     /// The maximum number of repairs within 24 hours.
     pub repairs_per_day: u32,
 }
@@ -57,11 +58,10 @@ impl Repairer {
 
     /// Creates the settings like [`new`](Self::new), on the given disk.
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>) -> Self {
-        let dir = dir.into();
         Self {
             disk,
-            state: dir.join("state"),
-            dir,
+            dir: dir.into(),
+            state: None,
             repairs_per_day: u32::MAX,
         }
     }

@@ -12,6 +12,8 @@ use super::member_file::RepairRecord;
 use super::{CORRUPT_DATA, MemberFile, RepairError, Repairer};
 use crate::storage::wal::open_failed;
 
+/// The start of the name of each directory in [`CORRUPT_DATA`], which the time of a repair follows.
+const REPAIR_PREFIX: &str = "raft-repair-";
 /// The free space that the log needs in addition to a second copy of the data.
 const SPARE_BYTES: u64 = 64 << 20;
 /// The upper limit of the backoff between two repairs.
@@ -58,7 +60,7 @@ impl Repairer {
         mut file: MemberFile,
         now: Duration,
     ) -> Result<(), RepairError> {
-        let name = format!("{CORRUPT_DATA}/{}", now.as_millis());
+        let name = format!("{CORRUPT_DATA}/{REPAIR_PREFIX}{}", now.as_millis());
         let (cause, to) = (corruption.to_string(), self.dir.join(&name));
         self.disk.remove_dir(&to).map_err(not_moved(&to))?;
         self.disk.create_dir(&to).map_err(not_moved(&to))?;
@@ -66,9 +68,14 @@ impl Repairer {
         // move makes the next start repeat it.
         self.record_repair(&mut file, &cause, now, None);
         // Move the state first, so that a crash cannot leave it next to an empty log.
-        let log = old.names.iter().map(|name| self.dir.join(name));
-        for path in [self.state.clone()].into_iter().chain(log) {
-            self.move_into(&path, &to).map_err(not_moved(&path))?;
+        if let Some(state) = &self.state {
+            let target = to.join(state.file_name().unwrap_or_default());
+            self.move_to(state, &target).map_err(not_moved(state))?;
+        }
+        for name in &old.names {
+            let path = self.dir.join(name);
+            self.move_to(&path, &to.join(name))
+                .map_err(not_moved(&path))?;
         }
         self.record_repair(&mut file, &cause, now, Some(name));
         self.old_data().try_for_each(|dir| self.make_room(&dir))
@@ -105,10 +112,11 @@ impl Repairer {
         Ok(file.recent_repairs(now).map(rest).max().unwrap_or_default())
     }
 
-    /// Durably moves a file or directory into `dir`, if it exists.
-    fn move_into(&self, path: &Path, dir: &Path) -> io::Result<()> {
-        let to = dir.join(path.file_name().unwrap_or_default());
-        match self.disk.rename(path, &to) {
+    /// Durably moves a file or directory, if it exists.
+    fn move_to(&self, path: &Path, to: &Path) -> io::Result<()> {
+        let dir = to.parent().unwrap_or(to);
+        self.disk.create_dir(dir)?;
+        match self.disk.rename(path, to) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
                 self.disk.remove_dir(&sibling(path))?;
@@ -124,7 +132,19 @@ impl Repairer {
 
     /// Returns the directories in which a repair may have kept old data.
     pub(super) fn old_data(&self) -> impl Iterator<Item = PathBuf> {
-        [self.dir.join(CORRUPT_DATA), sibling(&self.state)].into_iter()
+        let state = self.state.as_deref().map(sibling);
+        [self.dir.join(CORRUPT_DATA)].into_iter().chain(state)
+    }
+
+    /// Deletes one of these directories, except for any files that no repair has put there.
+    pub(super) fn delete_old_data(&self, dir: &Path) -> io::Result<()> {
+        let names = self.disk.list(dir).unwrap_or_default();
+        let is_own = |name: &&String| name.starts_with(REPAIR_PREFIX);
+        if !dir.ends_with(CORRUPT_DATA) || names.iter().all(|name| is_own(&name)) {
+            return self.disk.remove_dir(dir);
+        }
+        let mut own = names.iter().filter(is_own);
+        own.try_for_each(|name| self.disk.remove_dir(&dir.join(name)))
     }
 
     /// Deletes the old data early if the disk has no room for a second copy. The leader that has
@@ -136,7 +156,7 @@ impl Repairer {
         }
         let path = old_data.display();
         tracing::warn!("deleting {path}, because the disk has no room for two copies");
-        self.disk.remove_dir(old_data).map_err(not_moved(old_data))
+        self.delete_old_data(old_data).map_err(not_moved(old_data))
     }
 
     /// Returns the size of a file, or the total size of the files in a directory.

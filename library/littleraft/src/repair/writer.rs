@@ -111,7 +111,7 @@ impl MemberFileWriter {
         let mut file = MemberFile {
             identity: self.identity,
             members,
-            is_mounted: self.repairer.is_mounted(),
+            is_mounted: self.repairer.is_mount_point(&self.repairer.dir),
             repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
         };
         if has_role {
@@ -151,7 +151,7 @@ impl MemberFileWriter {
         repair.finished_at = Some(now);
         let mut events = vec![Event::Repair(self.describe(repair))];
         for old_data in self.repairer.old_data() {
-            if let Err(error) = self.repairer.disk.remove_dir(&old_data) {
+            if let Err(error) = self.repairer.delete_old_data(&old_data) {
                 let text = format!("cannot delete {}: {error}", old_data.display());
                 events.push(Event::Warning(text));
             }

@@ -4,7 +4,7 @@ use std::io::{self, Write as IoWrite};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use littleraft_core::{Entry, Identity, LogId, SnapshotMeta, Write};
+use littleraft_core::{Entry, Identity, LogId, Restored, SnapshotMeta, Write};
 use littleraft_engine::error::StorageError;
 use littleraft_engine::storage::{
     LogReader, Opened, PartialSnapshot, SnapshotFiles, SnapshotSink, SnapshotStream, Space, Storage,
@@ -107,7 +107,7 @@ impl Storage for WalStorage {
         let dir = wal.snapshots_dir();
         let snapshots =
             SnapshotStore::open(self.disk.clone(), &dir, directory_id).map_err(snapshot_failed)?;
-        let (kept, corruption) = newest(&snapshots, restored.base.position)?;
+        let (kept, corruption) = newest(&snapshots, &restored)?;
         self.open = Some(OpenWal {
             maintenance: Maintenance::new(wal.maintainer(), self.has_threads),
             wal,
@@ -191,12 +191,12 @@ impl Storage for WalStorage {
 
 /// Returns the newest intact snapshot.
 ///
-/// Newer snapshots that are corrupt are deleted, so that they do not count toward the two retained
-/// snapshots. If no intact snapshot covers `log_base`, nothing is deleted, and the corruption found
-/// in the newest snapshot is also returned.
+/// Newer snapshots that are corrupt or unreadable are deleted, so that they do not count toward the
+/// two retained snapshots. If no intact snapshot covers the compacted entries, nothing is deleted,
+/// and the corruption found in the newest snapshot is also returned.
 fn newest(
     snapshots: &SnapshotStore,
-    log_base: LogId,
+    log: &Restored,
 ) -> Result<(Option<SnapshotMeta>, Option<Corruption>), StorageError> {
     // Do not require the snapshot to cover the compacted part of the log here. Startup checks that
     // later, because a durable state machine may not need a snapshot.
@@ -209,15 +209,21 @@ fn newest(
     let base = found.snapshot.map(|snapshot| snapshot.base().clone());
     let best = base.as_ref().map_or(0, |base| base.position.index);
     let corruption = found.corrupt.into_iter().next();
-    if best < log_base.index {
+    let mut skipped = snapshots.list().map_err(snapshot_failed)?;
+    skipped.retain(|position| position.index > best);
+    let is_covered = best >= log.base.position.index;
+    if let Some(error) = found.unreadable {
+        // The snapshot may be intact, so the log must contain all of its entries.
+        if !is_covered || skipped.iter().any(|position| position.index > log.last) {
+            return Err(snapshot_failed(error));
+        }
+        tracing::error!(%error, "skipping unreadable snapshot");
+    }
+    if !is_covered {
         return Ok((base, corruption));
     }
-    if corruption.is_some() {
-        for position in snapshots.list().map_err(snapshot_failed)? {
-            if position.index > best {
-                snapshots.remove(position).map_err(snapshot_failed)?;
-            }
-        }
+    for position in skipped {
+        snapshots.remove(position).map_err(snapshot_failed)?;
     }
     Ok((base, None))
 }

@@ -29,6 +29,8 @@ pub struct Counter {
     /// The replicas for which a snapshot was created.
     pub recipients: Mutex<Vec<ReplicaId>>,
     pub stager: Option<Arc<dyn Stager>>,
+    /// Receives the commits instead of `disk`, until they are synced.
+    pub buffer: Option<Disk>,
 }
 
 impl Counter {
@@ -40,6 +42,15 @@ impl Counter {
             padding: 0,
             recipients: Mutex::default(),
             stager: None,
+            buffer: None,
+        }
+    }
+
+    /// Opens a counter that becomes durable only in `sync`.
+    pub fn buffered(disk: &Disk) -> Self {
+        Self {
+            buffer: Some(Disk::default()),
+            ..Self::open(disk)
         }
     }
 }
@@ -71,8 +82,16 @@ impl RawStateMachine for Counter {
 
 impl DurableStateMachine for Counter {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        *self.disk.0.lock().expect("lock should not be poisoned") =
+        let target = self.buffer.as_ref().unwrap_or(&self.disk);
+        *target.0.lock().expect("lock should not be poisoned") =
             (self.count, upto, library.clone());
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        if let Some(buffer) = &self.buffer {
+            *self.disk.0.lock().expect("lock should not be poisoned") = buffer.at();
+        }
         Ok(())
     }
 

@@ -236,7 +236,7 @@ impl Hosts {
 
     /// Flips a bit of [`FIRST`] in the oldest log segment.
     pub fn corrupt_log(&self, host: u64) {
-        flip_a_bit(&files(&self.data(host), "log")[0]).unwrap();
+        flip_a_bit(&files(&self.data(host), "wal")[0]).unwrap();
     }
 
     /// Flips a bit of [`FIRST`] in each snapshot.

@@ -6,6 +6,7 @@ pub mod durable;
 pub mod filter;
 pub mod hosts;
 pub mod proxy;
+pub mod small_disk;
 pub mod store;
 pub mod straggler;
 

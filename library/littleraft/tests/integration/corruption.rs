@@ -9,7 +9,7 @@ use littleraft_tools::recover::inspect_cluster;
 use crate::common::hosts::{FIRST, Hosts, propose};
 use crate::common::{Dir, stop, until};
 
-const FIRST_SEGMENT: &str = "0000000000000001.log";
+const FIRST_SEGMENT: &str = "0000000000000001.wal";
 
 #[test]
 fn zeroed_log_tail_is_detected_after_a_clean_stop() {
@@ -41,7 +41,7 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
         for name in ["manifest", "identity", FIRST_SEGMENT] {
             copy_file(name).expect("copies");
         }
-        let _may_not_exist_yet = copy_file("0000000000000002.log");
+        let _may_not_exist_yet = copy_file("0000000000000002.wal");
         zero_from_first_command(&copy.0.join(FIRST_SEGMENT));
         let error = inspect_cluster(&copy.0).err()?;
         error.to_string().contains("synced up to").then_some(())

@@ -301,7 +301,7 @@ impl Three {
 
     /// Returns the third replica's first segment, and the offset of the first command in it.
     fn first_command(&self) -> (std::path::PathBuf, u64) {
-        let path = self.dir.0.join("3/0000000000000001.log");
+        let path = self.dir.0.join("3/0000000000000001.wal");
         let bytes = fs::read(&path).expect("reads");
         let at = bytes
             .windows(FIRST.len())

@@ -304,7 +304,10 @@ fn snapshots_are_moved_aside_before_segments() {
     outcome(replica.take_snapshot()).unwrap();
     stop([replica]);
     let names = Repairer::new(hosts.data(1)).inspect().unwrap().names;
-    let snapshots = names.iter().position(|name| name == "snapshots").unwrap();
+    let snapshots = names
+        .iter()
+        .position(|name| name.starts_with("snapshots/"))
+        .unwrap();
     assert!(
         names[..snapshots].iter().all(|name| name == "manifest"),
         "{names:?}"

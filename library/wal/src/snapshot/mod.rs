@@ -16,11 +16,14 @@ use minicbor::{Decode, Encode};
 use crate::disk::{Disk, DiskFile, is_full};
 use crate::error::Corruption;
 use crate::record::Record;
+use crate::segment::file_number;
 pub use reader::SnapshotReader;
 
 const LABEL_BYTES_MAX: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 const KEPT: usize = 2;
+/// The file name suffix of snapshots that are being written.
+const TEMPORARY: &str = ".snapshot.tmp";
 
 /// The record before a snapshot's content.
 #[derive(Encode, Decode)]
@@ -132,6 +135,8 @@ pub struct NewestSnapshot {
     pub snapshot: Option<SnapshotReader>,
     /// Newer snapshots that were skipped because they are corrupt. The caller should log them.
     pub corrupt: Vec<Corruption>,
+    /// The I/O error of a newer snapshot that was skipped. That snapshot may be intact.
+    pub unreadable: Option<SnapshotError>,
 }
 
 impl SnapshotStore {
@@ -148,7 +153,7 @@ impl SnapshotStore {
         let failed = |error| SnapshotError::io(dir, error);
         disk.create_dir(dir).map_err(failed)?;
         for name in disk.list(dir).map_err(failed)? {
-            if name.ends_with(".tmp") {
+            if file_number(&name, TEMPORARY).is_some() {
                 disk.remove(&dir.join(name)).map_err(failed)?;
             }
         }
@@ -156,9 +161,11 @@ impl SnapshotStore {
         let store = Self::existing(disk, dir, directory_id);
         for position in store.list()? {
             // Check older snapshots too, because a later call to `finish` could otherwise delete a
-            // snapshot that belongs to another data directory. Corruption is ignored here, because
-            // `newest` reports it.
-            drop(store.read(position)?);
+            // snapshot that belongs to another data directory. Other errors are ignored here, because
+            // `newest` reports those that matter.
+            if let Err(error @ SnapshotError::DirectoryMismatch { .. }) = store.read(position) {
+                return Err(error);
+            }
         }
         Ok(store)
     }
@@ -198,22 +205,33 @@ impl SnapshotStore {
     /// snapshot, and another error if I/O fails.
     pub fn newest(&self, log_base: LogId) -> Result<NewestSnapshot, SnapshotError> {
         let mut corrupt = Vec::new();
+        let mut unreadable = None;
         for position in self.list()?.into_iter().rev() {
             if position.index < log_base.index {
                 break;
             }
-            match self.open_checked(position)? {
-                Ok(snapshot) => {
+            match self.open_checked(position) {
+                Ok(Ok(snapshot)) => {
                     let snapshot = Some(snapshot);
-                    return Ok(NewestSnapshot { snapshot, corrupt });
+                    return Ok(NewestSnapshot {
+                        snapshot,
+                        corrupt,
+                        unreadable,
+                    });
                 }
-                Err(corruption) => corrupt.push(corruption),
+                Ok(Err(corruption)) => corrupt.push(corruption),
+                Err(error) => unreadable = Some(error),
             }
         }
         if log_base.index == 0 {
             let snapshot = None;
-            return Ok(NewestSnapshot { snapshot, corrupt });
+            return Ok(NewestSnapshot {
+                snapshot,
+                corrupt,
+                unreadable,
+            });
         }
+        unreadable.map_or(Ok(()), Err)?;
         Err(match corrupt.into_iter().next() {
             Some(corruption) => SnapshotError::Unusable {
                 corruption,
@@ -275,7 +293,7 @@ impl SnapshotStore {
     /// Fails on an I/O error.
     pub fn begin(&self, base: &SnapshotMeta) -> Result<SnapshotWriter, SnapshotError> {
         let number = self.temporaries.fetch_add(1, Ordering::Relaxed);
-        let path = self.dir.join(format!("{number:x}.tmp"));
+        let path = self.dir.join(format!("{number:016x}{TEMPORARY}"));
         let file = self.disk.create(&path);
         let file = file.map_err(|error| SnapshotError::io(&path, error))?;
         Ok(self.writer(base, file, path))
@@ -347,6 +365,11 @@ fn parse_name(text: &str) -> Option<LogId> {
     let number = |digits| u64::from_str_radix(digits, 16).ok();
     let position = LogId::new(number(index)?, number(term)?);
     (name(position) == text).then_some(position)
+}
+
+/// Returns whether the store has created the file with this name.
+pub(crate) fn is_own_file(name: &str) -> bool {
+    parse_name(name).is_some() || file_number(name, TEMPORARY).is_some() || receive::is_part(name)
 }
 
 /// A file that is removed on drop, unless it is finished or marked to be kept.

@@ -6,9 +6,15 @@ use std::io;
 use littleraft_core::{LogId, SnapshotMeta};
 
 use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
+use crate::segment::file_number;
 
 /// The file name suffix of partially received snapshots.
 const PART: &str = ".part";
+
+pub(super) fn is_part(name: &str) -> bool {
+    let mut position = name.split_inclusive('-').take(2);
+    name.ends_with(PART) && position.all(|number| file_number(number, "-").is_some())
+}
 
 impl SnapshotStore {
     /// Starts or resumes receiving a snapshot. Chunks written earlier for the same base and
@@ -52,7 +58,7 @@ impl SnapshotStore {
         let names = self.disk.list(&self.dir);
         let names = names.map_err(|error| SnapshotError::io(&self.dir, error))?;
         for name in names {
-            if name.ends_with(PART) && which(&name) {
+            if is_part(&name) && which(&name) {
                 let path = self.dir.join(name);
                 let removed = self.disk.remove(&path);
                 removed.map_err(|error| SnapshotError::io(&path, error))?;

@@ -104,7 +104,7 @@ fn base_at_index_zero_survives_restarts_and_new_segments() {
         assert_eq!(recovered.restored.base.position, LogId::default());
         assert_eq!(recovered.restored.base.membership.members.len(), 1);
     }
-    let first = Path::new(DIR).join("0000000000000001.log");
+    let first = Path::new(DIR).join("0000000000000001.wal");
     assert!(
         !disk.paths().contains(&first),
         "it should have been dropped"

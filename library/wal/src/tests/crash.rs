@@ -273,7 +273,7 @@ fn p47_torn_tail_is_reported_and_never_overwritten() {
     assert_eq!(recovered.restored, model(&writes));
     disk.take_ops();
     wal.append(&[&write(4, 1, 2)]).expect("appends");
-    let in_next = |op: &super::disk::Op| matches!(op, super::disk::Op::Write(path, 0, _) if path.ends_with("0000000000000002.log"));
+    let in_next = |op: &super::disk::Op| matches!(op, super::disk::Op::Write(path, 0, _) if path.ends_with("0000000000000002.wal"));
     assert!(disk.take_ops().iter().any(in_next));
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
@@ -298,7 +298,7 @@ fn stale_batches_in_a_recycled_file_are_not_a_torn_write() {
 fn manifest_missing_a_used_segment_is_corruption() {
     let (disk, mut wal) = finished(&history()[..1]);
     let mut next = 4;
-    let second = PathBuf::from(DIR).join("0000000000000002.log");
+    let second = PathBuf::from(DIR).join("0000000000000002.wal");
     while disk.bytes(&second)[0] == 0 {
         wal.append(&[&write(next, 1, 1)]).expect("appends");
         next += 1;
@@ -313,7 +313,7 @@ fn manifest_missing_a_used_segment_is_corruption() {
         .expect_err("manifest should be rejected");
     let text = error.to_string();
     assert!(text.contains("manifest is corrupt"), "{text}");
-    assert!(text.contains("0000000000000002.log"), "{text}");
+    assert!(text.contains("0000000000000002.wal"), "{text}");
 }
 
 /// The directory is copied, and different data is written to each copy. A segment that combines
@@ -331,7 +331,7 @@ fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
         drop(wal);
         disk
     };
-    let path = PathBuf::from(DIR).join("0000000000000001.log");
+    let path = PathBuf::from(DIR).join("0000000000000001.wal");
     let (one, other) = (
         live(&[write(2, 1, 1)]),
         live(&[write(2, 1, 2), write(3, 1, 2)]),

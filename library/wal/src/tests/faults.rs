@@ -104,7 +104,7 @@ fn p46_startup_syncs_data_left_by_any_failed_operation() {
         let (mut wal, recovered) = open(&disk).unwrap_or_else(|error| panic!("{failing}: {error}"));
         let ops = disk.take_ops();
         let first = |wanted: &dyn Fn(&Op) -> bool| ops.iter().position(wanted);
-        let is_segment = |path: &Path| path.extension().is_some_and(|extension| extension == "log");
+        let is_segment = |path: &Path| path.extension().is_some_and(|extension| extension == "wal");
         let removed = first(&|op| matches!(op, Op::Remove(path) if is_segment(path)));
         let flushed = first(&|op| matches!(op, Op::Sync(path) if path.ends_with("manifest")));
         removals += usize::from(removed.is_some());
@@ -308,7 +308,7 @@ fn vote_and_base_survive_compaction() {
     wal.maintenance().expect("upkeep");
     drop(wal);
     let logs = image.paths().into_iter();
-    let logs = logs.filter(|path| path.extension() == Some("log".as_ref()));
+    let logs = logs.filter(|path| path.extension() == Some("wal".as_ref()));
     assert!(
         logs.count() <= 2,
         "only the active and the spare segment should remain"
@@ -378,7 +378,7 @@ fn p48_reads_respect_limits_and_detect_corruption() {
         "{error}"
     );
     for path in disk.paths() {
-        if path.extension() == Some("log".as_ref()) {
+        if path.extension() == Some("wal".as_ref()) {
             let rotten = disk.bytes(&path).iter().map(|byte| byte ^ 1).collect();
             disk.set_bytes(&path, rotten);
         }
@@ -404,7 +404,7 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     let segments: Vec<_> = disk
         .paths()
         .into_iter()
-        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "wal"))
         .collect();
     for pair in segments.windows(2) {
         let image = disk.after_kill();
@@ -436,7 +436,7 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     }
     wal.maintenance().expect("upkeep");
     drop(wal);
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+    let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "wal");
     let mut segments: Vec<_> = disk.paths().into_iter().filter(is_log).collect();
     segments.pop().expect("spare segment should exist");
     let active = segments.pop().expect("active segment should exist");

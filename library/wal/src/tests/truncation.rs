@@ -102,7 +102,7 @@ fn checkpoint_syncs_only_the_manifest_and_only_after_an_append() {
 }
 
 fn first_segment() -> PathBuf {
-    Path::new(DIR).join("0000000000000001.log")
+    Path::new(DIR).join("0000000000000001.wal")
 }
 
 #[test]

@@ -169,7 +169,7 @@ fn damage(u: &mut Unstructured<'_>, path: &Path, bytes: &mut Vec<u8>, fix: bool)
 }
 
 fn is_segment(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "log")
+    path.extension().is_some_and(|extension| extension == "wal")
 }
 
 /// Recomputes the checksum of the record at the start of `bytes`.

@@ -27,7 +27,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn repairer(&self, id: u64) -> Option<Repairer> {
         let host = &self.hosts[&id];
         host.setup.heals.then(|| Repairer {
-            state: MACHINE_DIR.into(),
+            state: Some(MACHINE_DIR.into()),
             // A run has far more faults than the default daily limit allows.
             repairs_per_day: 1_000,
             ..Repairer::on(Arc::new(host.disk.clone()), LOG_DIR)
@@ -109,7 +109,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn log_files(&self, id: u64) -> Vec<PathBuf> {
         let mut paths = self.hosts[&id].disk.paths();
         paths.retain(|path| {
-            let is_segment = path.extension().is_some_and(|extension| extension == "log");
+            let is_segment = path.extension().is_some_and(|extension| extension == "wal");
             let is_log = is_segment || path.ends_with("identity") || path.ends_with("manifest");
             is_log && path.parent() == Some(Path::new(LOG_DIR))
         });

@@ -133,7 +133,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         paths.retain(|path| path.extension().is_none_or(|extension| extension != "part"));
         // The log of a joining replica has no checkpoint.
         paths.retain(|path| {
-            !is_joining || path.extension().is_none_or(|extension| extension != "log")
+            !is_joining || path.extension().is_none_or(|extension| extension != "wal")
         });
         let path: PathBuf = self.random.pick(&paths);
         let is_state = path.starts_with(MACHINE_DIR);

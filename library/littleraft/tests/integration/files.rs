@@ -1,0 +1,85 @@
+//! The names and the layout of a replica's files, and other files next to them.
+
+use std::fs;
+
+use littleraft::error::StartError;
+
+use crate::common::hosts::{Hosts, await_healthy};
+use crate::common::store::Mode;
+use crate::common::{outcome, overwrite, stop};
+
+#[test]
+fn files_of_the_application_survive_a_repair() {
+    let hosts = Hosts::new();
+    let names = [
+        "upload.tmp",
+        "paper.recycled",
+        "lost+found/1",
+        "corrupt/1",
+        "state/settings.json",
+        "snapshots/monday.backup",
+        "snapshots/1.tmp",
+        "snapshots/0-download.part",
+    ];
+    let paths = names.map(|name| hosts.data(3).join(name));
+    for path in &paths {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "mine").unwrap();
+    }
+    let [_first, _second, third] = hosts.three();
+    outcome(third.take_snapshot()).unwrap();
+    stop([third]);
+    fs::remove_file(hosts.data(3).join("manifest")).unwrap();
+    let third = hosts.start(hosts.initial(3, 3));
+    await_healthy(&third);
+    assert!(!third.status().repair.unwrap().old_data.unwrap().exists());
+    for path in paths {
+        assert!(path.exists(), "{}", path.display());
+    }
+}
+
+#[test]
+fn file_in_the_place_of_the_member_file_is_rejected() {
+    let hosts = Hosts::new();
+    let path = hosts.data(1).join("members");
+    fs::create_dir_all(hosts.data(1)).unwrap();
+    fs::write(&path, "mine").unwrap();
+    let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
+    assert!(matches!(error, StartError::Config(_)), "{error}");
+    assert_eq!(fs::read(path).unwrap(), b"mine");
+}
+
+#[test]
+fn state_directory_that_cannot_be_moved_is_rejected() {
+    let hosts = Hosts::new();
+    let nested = [
+        hosts.volume(1),
+        hosts.data(1),
+        hosts.data(1).join("snapshots"),
+    ];
+    let mount_point = cfg!(target_os = "linux").then(|| "/proc".into());
+    for dir in nested.into_iter().chain(mount_point) {
+        let started = hosts.try_start_store(hosts.initial(1, 1).state_dir(dir), Mode::Buffered);
+        assert!(matches!(started, Err(StartError::Config(_))), "{started:?}");
+        assert!(!hosts.volume(1).exists());
+    }
+}
+
+/// Cleanup jobs delete `*.log`.
+#[test]
+fn no_file_looks_like_a_text_log() {
+    let hosts = Hosts::new();
+    stop([hosts.start(hosts.initial(1, 1))]);
+    for file in fs::read_dir(hosts.data(1)).unwrap() {
+        assert_ne!(file.unwrap().path().extension(), Some("log".as_ref()));
+    }
+}
+
+#[test]
+fn flipped_bit_in_the_format_version_is_repaired() {
+    let hosts = Hosts::new();
+    let [_first, _second, third] = hosts.three();
+    stop([third]);
+    overwrite(&hosts.data(3).join("identity"), 10, &[4]);
+    await_healthy(&hosts.start(hosts.initial(3, 3)));
+}
