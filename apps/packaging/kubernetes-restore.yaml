@@ -50,6 +50,7 @@ spec:
             - --data-dir=/data/little-raft
             - --initial-advertise-peer-urls=http://MEMBER.$(PEERS):2380
             - --initial-cluster=little-raft-0=http://little-raft-0.$(PEERS):2380,little-raft-1=http://little-raft-1.$(PEERS):2380,little-raft-2=http://little-raft-2.$(PEERS):2380
+            - --initial-cluster-token=$(PEERS)
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -89,6 +89,7 @@ spec:
             # The last entry is for pods that are added later, and is redundant in the first three.
             # Do not change this list when you scale the cluster.
             - --initial-cluster=little-raft-0=http://little-raft-0.$(PEERS):2380,little-raft-1=http://little-raft-1.$(PEERS):2380,little-raft-2=http://little-raft-2.$(PEERS):2380,$(POD)=http://$(POD).$(PEERS):2380
+            - --initial-cluster-token=$(PEERS)
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}

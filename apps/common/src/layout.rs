@@ -42,6 +42,12 @@ pub(crate) fn record_format(data_dir: &Path, format: &str) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns the library's token for `--cluster-token`. It includes the format, so that replicas of
+/// different apps never form a cluster.
+pub(crate) fn cluster_token(format: &str, flag: Option<&str>) -> String {
+    flag.map_or_else(|| format.into(), |token| format!("{format}/{token}"))
+}
+
 /// Parses one item of `--members`.
 pub fn member(text: &str) -> Result<(u64, String), String> {
     let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;

@@ -13,7 +13,9 @@ use littleraft_archive::args::WriteArgs;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, check_format, member, record_format};
+use crate::layout::{
+    DEFAULT_MEMBERS, STATE_DIR, check_format, cluster_token, member, record_format,
+};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
@@ -34,6 +36,10 @@ pub struct ReplicaOptions {
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
+    /// Name that keeps this cluster apart from others that use or have used the same addresses. Use
+    /// the same value on all replicas. It is not a secret
+    #[arg(long, value_name = "NAME", help_heading = "Cluster")]
+    pub cluster_token: Option<String>,
     /// Join the running cluster that has a replica at this peer address. --members is then ignored
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     #[arg(requires_all = ["id", "peer_address"], help_heading = "Cluster")]
@@ -136,9 +142,7 @@ impl ReplicaOptions {
         name: &str,
         mut config: Config,
     ) -> Result<Builder<M>, Box<dyn Error>> {
-        // The token prevents replicas of different apps from forming a cluster if they reuse
-        // addresses.
-        config.token = name.to_owned();
+        config.token = cluster_token(name, self.cluster_token.as_deref());
         config.self_healing = !self.no_self_healing;
         let mut builder = Replica::builder(self.id)
             .data_dir(&self.data_dir)
@@ -159,6 +163,11 @@ impl ReplicaOptions {
             format!("--id={}", self.id),
             format!("--members={}", Vec::from_iter(members).join(",")),
         ];
+        let token = self
+            .cluster_token
+            .iter()
+            .map(|token| format!("--cluster-token={token}"));
+        let flags = flags.into_iter().chain(token);
         RestoreCommand::new(&["restore"], &self.archive, &self.data_dir, flags)
     }
 

@@ -10,7 +10,7 @@ use littleraft_archive::args::{AccessArgs, RecoveryTargetArgs};
 use littleraft_archive::{Archive, ArchiveError, RecoveryTarget, Staging, TimelineId, WorkDir};
 use littleraft_tools::restore::Restoration;
 
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, member, record_format};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, cluster_token, member, record_format};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
 
 /// The flags that control how a member is restored. The first member creates a timeline, and the
@@ -78,6 +78,9 @@ pub struct RestoreOptions {
     #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
+    /// Token of the new cluster. Pass the same value to `serve`
+    #[arg(long, value_name = "NAME", help_heading = "New cluster")]
+    pub cluster_token: Option<String>,
     /// Data directory to create for this replica. It must be empty if it exists
     #[arg(
         long,
@@ -116,7 +119,8 @@ impl RestoreOptions {
         if !self.members.iter().any(|(id, _)| *id == self.id) {
             return Err(format!("--id {} is not listed in --members", self.id));
         }
-        Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(M::CLUSTER_NAME))
+        let token = cluster_token(M::CLUSTER_NAME, self.cluster_token.as_deref());
+        Ok(Restoration::new(self.id, self.members.clone(), "").cluster_token(token))
     }
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<ReplayedState<M>, Box<dyn Error>> {
@@ -147,7 +151,10 @@ impl RestoreOptions {
         if self.mode.timeline.is_none() && self.members.len() > 1 {
             println!("{}", self.mode.next_step(timeline));
         }
-        println!("Start this replica with `serve` and the same --id, --members and --data-dir.");
+        println!(
+            "Start this replica with `serve` and the same --id, --members, --cluster-token and \
+             --data-dir."
+        );
         if self.members.len() > 1 {
             println!("The cluster starts once all members are running.");
         }

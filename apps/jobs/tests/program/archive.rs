@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::{fs, thread};
 
 use crate::common::archived::{Archived, eventually};
-use crate::common::program::Program;
+use crate::common::program::{Program, free_address};
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 
@@ -41,6 +41,33 @@ fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
     let old = &error.split("\ntimeline ").nth(1).unwrap()[..16];
     let chosen = cluster.run(&[&restore[..], &["--from-timeline", old]].concat());
     assert!(chosen.unwrap().contains(old));
+}
+
+#[test]
+fn restored_cluster_admits_only_replicas_with_its_token() {
+    let cluster = Archived::new(JOBS, 1);
+    let token = ["--cluster-token=production"];
+    let jobs = cluster.start(&token);
+    send_request(&jobs[0], "put 0 0 60 3\r\nold");
+    cluster.moment();
+    drop(jobs);
+    cluster.wipe(1);
+    let await_log = |replica: Program, text: &str| {
+        eventually(|| {
+            let log = replica.log();
+            log.contains(text).then_some(()).ok_or(log)
+        });
+    };
+    // An empty replica logs the restore command.
+    await_log(cluster.serve_one(1, &token), token[0]);
+    cluster.wipe(1);
+    cluster.restore_one(1, &token).unwrap();
+
+    let _first = cluster.serve_one(1, &token);
+    let staging = cluster.join(2, free_address(), &["--cluster-token=staging"]);
+    await_log(staging, "different token");
+    let third = cluster.join(3, free_address(), &token);
+    assert_eq!(send_request(&third, "peek 1"), "FOUND 1 3\r\nold\r\n");
 }
 
 #[test]
