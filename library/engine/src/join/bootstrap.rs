@@ -126,7 +126,9 @@ impl Joiner {
         let has_state = match self.data {
             // A state in memory cannot be inspected.
             Data::Empty => !self.settings.is_durable,
-            Data::Unreplicated | Data::StateOnly(_) => true,
+            Data::Unreplicated => true,
+            // With a member file, this is a member that has lost its log, and needs a repair.
+            Data::StateOnly(_) => self.former.members.is_empty(),
             Data::Restored(_) | Data::Corrupt(_) => false,
         };
         has_state && self.settings.imports && self.is_founder()

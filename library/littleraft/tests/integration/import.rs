@@ -185,6 +185,22 @@ fn wiped_importer_without_a_member_file_rejoins() {
 }
 
 #[test]
+fn importer_without_its_log_is_repaired_only_with_its_member_file() {
+    let hosts = Hosts::new();
+    let [first, _second, _third] = imported(&hosts);
+    stop([first]);
+    hosts.delete_log(1);
+    let first = hosts.start_store(hosts.initial(1, 3).import());
+    assert_eq!(total(&first), 100);
+
+    stop([first]);
+    hosts.delete_log(1);
+    fs::remove_file(hosts.member_file(1)).unwrap();
+    let first = hosts.start_store(hosts.initial(1, 3).import());
+    await_rejection(&first, &JoinRejection::OtherCluster);
+}
+
+#[test]
 fn diverged_importer_rejoins_after_it_is_wiped() {
     let hosts = Hosts::new();
     stop(imported(&hosts));

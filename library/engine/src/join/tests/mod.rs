@@ -276,6 +276,21 @@ fn cluster_that_is_admitting_the_founder_blocks_a_bootstrap() {
 }
 
 #[test]
+fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
+    let sole = |address| {
+        joiner(1, Data::Empty, |settings| {
+            settings.members = vec![Member::voter(1, address)]
+        })
+    };
+    assert!(poll(&mut sole("127.0.0.1:1"), 0).is_ok());
+    let mut remote = sole("10.0.0.1:1");
+    for now in [SECOND, 3 * SECOND - SECOND / 10] {
+        assert_eq!(poll(&mut remote, now), Err(JoinError::SoleMember));
+    }
+    assert!(poll(&mut remote, 3 * SECOND).is_ok());
+}
+
+#[test]
 fn configured_cluster_id_blocks_a_bootstrap() {
     for mode in [Mode::Bootstrap, Mode::Idle] {
         let mut founder = joiner(1, Data::Empty, |settings| {
