@@ -104,28 +104,65 @@ fn a_hundred_appends() {
     assert_eq!(recovered.restored.hard_state.term, APPENDS as u64);
 }
 
-/// Uses `strace` to check that each append is one positional write followed by one `fdatasync`.
+/// Runs another test under `strace`, and returns the system calls that match `filter`.
 #[cfg(target_os = "linux")]
-#[test]
-fn append_takes_one_write_and_one_fsync() {
+fn strace(test: &str, filter: &str) -> Option<String> {
     use std::process::Command;
 
     if Command::new("strace").arg("-V").output().is_err() {
-        return skipped::skipped("strace is not installed");
+        skipped::skipped("strace is not installed");
+        return None;
     }
     let scratch = Scratch::new();
     fs::create_dir_all(&scratch.0).expect("makes");
     let trace = scratch.0.join("trace");
     let output = Command::new("strace")
-        .args(["-f", "-y", "-e", "trace=pwrite64,write,fdatasync,fsync"])
+        .args(["-f", "-y", "-e", filter])
         .arg("-o")
         .arg(&trace)
         .arg(std::env::current_exe().expect("test binary should have a path"))
-        .args(["--exact", "a_hundred_appends"])
+        .args(["--exact", test])
         .output()
         .expect("strace should start");
     assert!(output.status.success(), "{output:?}");
-    let trace = fs::read_to_string(&trace).expect("reads");
+    Some(fs::read_to_string(&trace).expect("reads"))
+}
+
+/// A new name survives a power failure only after its parent directory is synced.
+#[cfg(target_os = "linux")]
+#[test]
+fn new_names_are_synced_in_their_directories() {
+    let test = "log_persists_across_restarts_and_is_locked";
+    let Some(trace) = strace(test, "trace=/^(mkdir|rename|fsync)") else {
+        return;
+    };
+    assert!(
+        trace.contains("mkdir") && trace.contains("rename"),
+        "{trace}"
+    );
+    // `strace` resolves symbolic links in the paths of file descriptors, but not in arguments.
+    let temp_dir = std::env::temp_dir();
+    let resolved = temp_dir.canonicalize().expect("directory should exist");
+    let mut unsynced = Vec::new();
+    for call in trace.lines().filter(|line| line.ends_with("= 0")) {
+        if call.contains("fsync(") {
+            let synced = call.split(['<', '>']).nth(1).map(Path::new);
+            unsynced.retain(|path: &PathBuf| path.parent() != synced);
+        } else if let Some(created) = call.rsplit('"').nth(1) {
+            let relative = Path::new(created).strip_prefix(&temp_dir);
+            unsynced.push(resolved.join(relative.expect("path should be temporary")));
+        }
+    }
+    assert!(unsynced.is_empty(), "not synced: {unsynced:?}\n{trace}");
+}
+
+/// Checks that each append is one positional write followed by one `fdatasync`.
+#[cfg(target_os = "linux")]
+#[test]
+fn append_takes_one_write_and_one_fsync() {
+    let Some(trace) = strace("a_hundred_appends", "trace=pwrite64,write,fdatasync,fsync") else {
+        return;
+    };
     let calls: Vec<&str> = trace
         .lines()
         .filter(|line| line.contains(".wal>"))

@@ -21,10 +21,12 @@ use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use littleraft::config::{Config, Timing};
-use littleraft::error::{ChangeError, MembersError, StartError};
+use littleraft::error::{
+    ChangeError, MembersError, ProposeError, StartError, Unavailable, UnknownCause,
+};
 use littleraft::membership::{MemberChange, Membership, ReplicaId};
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
-use littleraft::request::Committed;
+use littleraft::request::{Committed, ProposeOptions};
 use littleraft::status::State;
 use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
@@ -83,7 +85,8 @@ fn timing_with_election(election: Duration) -> Timing {
 /// A state machine that stores every command and responds with the total count.
 ///
 /// Three commands are special: `slow` sleeps for the duration in the `slow` field, `stuck` blocks
-/// while the `stuck` flag is set, and `panic` panics unless the `mended` flag is set.
+/// while the `stuck` flag is set, and `panic` panics unless the `mended` flag is set. The leader
+/// query `count` returns the number of commands.
 #[derive(Default)]
 pub struct Journal {
     pub commands: Vec<String>,
@@ -140,6 +143,9 @@ impl RawStateMachine for Journal {
     }
 
     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        if query.query == "count" {
+            return self.commands.len().to_string().into();
+        }
         let (from, term) = (query.from.replica, query.term);
         let text = String::from_utf8_lossy(&query.query);
         format!("{from} asks {text} in term {term}").into()
@@ -359,6 +365,18 @@ pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
     match pending.wait_timeout(TIMEOUT) {
         Ok(outcome) => outcome,
         Err(_) => panic!("timed out waiting for an operation"),
+    }
+}
+
+/// Asserts that the replica cannot commit a command. The command may still be applied later.
+#[track_caller]
+pub fn assert_proposal_times_out(replica: &Replica<Journal>) {
+    let options = ProposeOptions::new().timeout(Duration::from_millis(300));
+    match response(replica.propose_with("times out".into(), options)) {
+        Err(ProposeError::Unknown(UnknownCause::Timeout)) => {}
+        // On a busy host, the timeout can expire before the command is sent.
+        Err(ProposeError::Unavailable(Unavailable::NoLeader)) => {}
+        other => panic!("expected a timeout, got {other:?}"),
     }
 }
 

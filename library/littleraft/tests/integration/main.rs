@@ -54,6 +54,7 @@ mod small_disks;
 mod snapshot_resume;
 mod snapshots;
 mod sole_founder;
+mod stalled_disks;
 mod stores;
 mod threads;
 mod transport;

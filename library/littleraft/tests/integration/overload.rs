@@ -342,3 +342,25 @@ fn stop_cancels_verifying_a_typed_snapshot() {
     assert!(outcome(snapshot).is_err());
     assert!(DECODED.load(Ordering::SeqCst) < PARTS);
 }
+
+#[test]
+fn timeouts_free_the_proposal_queue() {
+    const LIMIT: usize = 64 << 10;
+    let cluster = TestCluster::with(3, |builder| {
+        builder.config(test_config(|config| config.uncommitted_bytes = LIMIT))
+    });
+    let follower = cluster.at(cluster.follower());
+    let command = Bytes::from(vec![b'x'; LIMIT / 4]);
+    let options = ProposeOptions::new().timeout(Duration::from_millis(20));
+    cluster.hub.isolate(follower.id());
+    // Together, these commands are twice as large as the queue.
+    for _ in 0..8 {
+        until("the queue accepts a command", || {
+            let result = outcome(follower.propose_with(command.clone(), options));
+            let error = result.expect_err("follower should be isolated");
+            (error != Unavailable::Busy.into()).then_some(())
+        });
+    }
+    cluster.hub.heal();
+    assert_eq!(outcome(follower.propose("small".into())), Ok(1));
+}

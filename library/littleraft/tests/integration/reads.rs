@@ -8,7 +8,10 @@ use littleraft::config::Timing;
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, outcome, response, test_config, timing, until};
+use crate::common::{
+    Journal, TIMEOUT, TestCluster, assert_proposal_times_out, outcome, response, test_config,
+    timing, until,
+};
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
@@ -31,6 +34,21 @@ fn read_at_least_sees_write_on_any_replica() {
     let index = test_cluster.at(leader).status().last_index + 1_000;
     let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
     assert_eq!(error, Err(Unavailable::NotReached(index).into()));
+}
+
+#[test]
+fn isolated_leader_serves_no_read_or_query() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.at(cluster.leader());
+    assert_eq!(outcome(leader.read(|_| ())), Ok(()));
+    cluster.hub.isolate(leader.id());
+    let (read, query) = (leader.read(|_| ()), leader.query_leader("count"));
+    assert_proposal_times_out(leader);
+    assert!(!read.is_ready(), "no quorum has confirmed the read");
+    assert!(!query.is_ready(), "no quorum has confirmed the query");
+    cluster.hub.heal();
+    assert_eq!(outcome(read), Ok(()));
+    outcome(query).expect("query should succeed");
 }
 
 #[test]

@@ -9,7 +9,8 @@ use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
 
-use crate::common::{Watchdog, outcome, stop, test_builder, test_config, until};
+use crate::common::hosts::await_status;
+use crate::common::{Watchdog, outcome, prepared, stop, test_builder, test_config, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -18,6 +19,7 @@ struct Counter {
     snapshots: Arc<AtomicU64>,
     is_writing: Arc<AtomicBool>,
     may_write: Arc<AtomicBool>,
+    fails_next_write: Arc<AtomicBool>,
 }
 
 impl RawStateMachine for Counter {
@@ -50,6 +52,9 @@ impl Snapshot for Counter {
         until("writing is allowed", || {
             self.may_write.load(Ordering::SeqCst).then_some(())
         });
+        if self.fails_next_write.swap(false, Ordering::SeqCst) {
+            return Err(io::Error::other("injected failure"));
+        }
         out.write_all(&self.count.to_le_bytes())
     }
 }
@@ -111,4 +116,22 @@ fn snapshot_is_triggered_by_log_size() {
         let taken = machine.snapshots.load(Ordering::SeqCst);
         assert_eq!(taken, count / 10, "after {count} commands of 10,000 bytes");
     }
+}
+
+#[test]
+fn snapshots_resume_after_a_failure() {
+    let _watchdog = Watchdog::new();
+    let counter = Counter {
+        may_write: Arc::new(true.into()),
+        fails_next_write: Arc::new(true.into()),
+        ..Counter::default()
+    };
+    let replica = alone(&MemoryStorage::new())
+        .start(prepared(counter))
+        .expect("replica should start");
+    assert_eq!(outcome(replica.propose(Bytes::new())), Ok(1));
+    outcome(replica.take_snapshot()).expect_err("first snapshot should fail");
+    await_status(&replica, |status| status.snapshot_error.is_some());
+    outcome(replica.take_snapshot()).expect("second snapshot should succeed");
+    await_status(&replica, |status| status.snapshot_error.is_none());
 }

@@ -1,0 +1,126 @@
+//! The order of writes, acknowledgments and queries while disks are stalled.
+
+use std::cell::RefCell;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use littleraft::error::StorageError;
+use littleraft::storage::{
+    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
+};
+use littleraft::transport::MemoryCluster;
+
+use crate::common::hosts::{await_status, commands};
+use crate::common::{
+    Journal, TestCluster, assert_proposal_times_out, outcome, prepared, test_builder, until,
+};
+
+/// A storage whose appends block while the test holds the lock.
+#[derive(Clone, Default)]
+struct GatedStorage {
+    storage: MemoryStorage,
+    gate: Arc<Mutex<()>>,
+}
+
+impl Storage for GatedStorage {
+    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
+        Storage::open(&mut self.storage, new)
+    }
+
+    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
+        self.storage.set_identity(identity)
+    }
+
+    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
+        drop(self.gate.lock());
+        self.storage.append(writes)
+    }
+
+    fn reader(&self) -> Arc<dyn LogReader> {
+        self.storage.reader()
+    }
+
+    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
+        self.storage.snapshots()
+    }
+}
+
+/// Returns a cluster of three and the gates of its storages, starting with the leader's.
+fn gated_cluster() -> (TestCluster, Vec<Arc<Mutex<()>>>) {
+    let gates = RefCell::new(Vec::new());
+    let cluster = TestCluster::with(3, |builder| {
+        let storage = GatedStorage::default();
+        gates.borrow_mut().push(storage.gate.clone());
+        builder.storage(storage)
+    });
+    for replica in cluster.running() {
+        assert!(commands(replica).is_empty());
+    }
+    let mut gates = gates.into_inner();
+    gates.swap(0, cluster.leader() as usize - 1);
+    (cluster, gates)
+}
+
+#[test]
+fn follower_acknowledges_only_after_writing() {
+    let (cluster, gates) = gated_cluster();
+    let leader = cluster.at(cluster.leader());
+    let stalls = (gates[1].lock(), gates[2].lock());
+    let write = leader.propose("write".into());
+    assert_proposal_times_out(leader);
+    assert!(!write.is_ready(), "only the leader has the entry on disk");
+    drop(stalls);
+    assert_eq!(outcome(write), Ok(1));
+}
+
+#[test]
+fn leader_query_sees_acknowledged_writes() {
+    let (cluster, gates) = gated_cluster();
+    let follower = cluster.at(cluster.follower());
+    // The followers form a majority, but the leader applies only entries that it has written.
+    let stall = gates[0].lock();
+    assert_eq!(outcome(follower.propose("write".into())), Ok(1));
+    let answer = follower.query_leader("count");
+    // The leader confirms the query no later than this read.
+    assert_eq!(commands(follower), ["write"]);
+    drop(stall);
+    assert_eq!(outcome(answer), Ok("1".into()));
+}
+
+#[test]
+fn slow_batches_are_applied_in_order() {
+    let journal = Journal {
+        // This exceeds the time after which the apply thread interrupts a batch.
+        slow: Duration::from_millis(120),
+        stuck: Arc::new(true.into()),
+        ..Journal::default()
+    };
+    let (stuck, is_stuck) = (journal.stuck.clone(), journal.is_stuck.clone());
+    let storage = GatedStorage::default();
+    let replica = test_builder(1)
+        .members([(1, "")])
+        .storage(storage.clone())
+        .cluster(MemoryCluster::new().link(1))
+        .start(prepared(journal))
+        .expect("replica should start");
+    let mut writes = vec![replica.propose("stuck".into())];
+    until("the state machine blocks", || {
+        is_stuck.load(Ordering::SeqCst).then_some(())
+    });
+
+    // Queue several batches. Commands that arrive during a stall are committed together.
+    for _ in 0..3 {
+        let last =
+            await_status(&replica, |status| status.committed == status.last_index).last_index;
+        let stall = storage.gate.lock();
+        writes.extend(["first", "slow", "last"].map(|command| replica.propose(command.into())));
+        await_status(&replica, |status| status.last_index > last);
+        drop(stall);
+        await_status(&replica, |status| status.committed >= last + 3);
+    }
+    stuck.store(false, Ordering::SeqCst);
+    for (count, write) in (1..).zip(writes) {
+        assert_eq!(outcome(write), Ok(count));
+    }
+}
