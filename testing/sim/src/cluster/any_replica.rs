@@ -115,6 +115,10 @@ impl<M: RawStateMachine<Response: Debug>> AnyReplica<M> {
         each!(self, replica => replica.delay_reads(are_delayed));
     }
 
+    pub(super) fn set_machine_slow(&mut self, is_slow: bool) {
+        each!(self, replica => replica.is_machine_slow = is_slow);
+    }
+
     pub(super) fn is_reading(&self) -> bool {
         each!(self, replica => replica.is_reading())
     }

@@ -31,6 +31,14 @@ pub(super) fn max_sessions(random: &mut Random) -> usize {
     }
 }
 
+/// A command in a session, which may be submitted several times.
+#[derive(Clone)]
+pub(super) struct SessionRequest {
+    tag: u64,
+    id: RequestId,
+    command: Bytes,
+}
+
 /// A pending client operation.
 pub(super) enum Operation<M: RawStateMachine> {
     Command {
@@ -40,9 +48,8 @@ pub(super) enum Operation<M: RawStateMachine> {
         pending: Pending<M::Response, ProposeError>,
     },
     RequestId {
-        tag: u64,
-        request_id: RequestId,
-        command: Bytes,
+        request: SessionRequest,
+        call: Call,
         pending: Pending<M::Response, ProposeError>,
     },
     Register(Pending<Session, ProposeError>),
@@ -77,7 +84,9 @@ pub(super) struct Clients<M: RawStateMachine> {
     /// The cluster's session limit.
     pub(super) max_sessions: usize,
     /// Commands with an unknown outcome, to be retried.
-    again: Vec<(u64, RequestId, Bytes)>,
+    again: Vec<SessionRequest>,
+    /// The session commands that the client has acknowledged, by tag.
+    acknowledged: BTreeMap<u64, SessionRequest>,
     pub(super) counts: Counts,
     /// The number of bytes by which commands are enlarged.
     pub(super) padding: usize,
@@ -115,6 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             session: None,
             max_sessions,
             again: Vec::new(),
+            acknowledged: BTreeMap::new(),
             counts: Counts::default(),
             padding: 0,
             reached: Vec::new(),
@@ -133,7 +143,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             0..=1 if random.chance(500) => return self.read_newest(),
             0..=1 if random.chance(300) => self.query_leader(),
             0..=1 => self.read_by_token(random),
-            3..=6 if has_sessions => self.request_id(random, workload),
+            3..=6 if has_sessions => self.request_id(random, call, workload),
             _ => {
                 let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
                 let call = if random.chance(200) { impatient } else { call };
@@ -213,10 +223,11 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         (EngineInput::Propose(proposal), operation)
     }
 
-    /// Returns a new or retried session command, or a session registration.
+    /// Returns a new, retried or duplicated session command, or a session registration.
     fn request_id(
         &mut self,
         random: &mut Random,
+        call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> (EngineInput<Probe<M>>, Operation<M>) {
         let is_over = random.chance(30);
@@ -227,25 +238,31 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
             return (EngineInput::Propose(proposal), Operation::Register(pending));
         };
-        let (tag, request_id, command) = match self.again.pop() {
-            Some(again) => {
+        let recent = self
+            .acknowledged
+            .values()
+            .nth_back(random.below(8) as usize);
+        let duplicate = recent.filter(|_| random.chance(100));
+        let request = match (self.again.pop(), duplicate) {
+            (Some(again), _) => {
                 self.counts.retries += 1;
                 again
             }
-            None => {
-                let request_id = session.next_request_id();
+            (None, Some(duplicate)) => duplicate.clone(),
+            (None, None) => {
+                let id = session.next_request_id();
                 let tag = self.tag();
-                (tag, request_id, tagged(tag, &workload(random)))
+                let command = tagged(tag, &workload(random));
+                SessionRequest { tag, id, command }
             }
         };
         let (answer, pending) = Responder::new();
-        let payload = SessionCommand::RequestId(request_id, command.clone());
+        let payload = SessionCommand::RequestId(request.id, request.command.clone());
         let waiter = Waiter::Response(answer);
         let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);
         let operation = Operation::RequestId {
-            tag,
-            request_id,
-            command,
+            request,
+            call,
             pending,
         };
         (EngineInput::Propose(proposal), operation)
@@ -274,30 +291,10 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 Err(error) => self.failed(&[tag], error),
             },
             Operation::RequestId {
-                tag,
-                request_id,
-                command,
+                request,
+                call,
                 pending,
-            } => match pending.wait() {
-                Ok(response) => {
-                    self.applied(tag, &response);
-                    self.session
-                        .iter_mut()
-                        .for_each(|known| known.acknowledge(request_id));
-                }
-                // This error does not indicate whether an earlier attempt was applied.
-                Err(ProposeError::SessionExpired { session }) => {
-                    self.reached.push("session expired");
-                    self.session.take_if(|known| known.id() == session);
-                    if self.max_sessions > SMALL_SESSION_LIMIT {
-                        let text = format!(
-                            "session {session} expired although the session limit was not reached"
-                        );
-                        self.violate("sessions", text);
-                    }
-                }
-                Err(_) => self.again.push((tag, request_id, command)),
-            },
+            } => self.attempt_ended(request, call, pending.wait()),
             Operation::Register(pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
             }
@@ -341,6 +338,52 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 Err(Violation { invariant, what }) => self.violate(invariant, what),
             },
         }
+    }
+
+    /// Checks the result of one attempt at a session command, and retries it if that is safe.
+    fn attempt_ended(
+        &mut self,
+        request: SessionRequest,
+        call: Call,
+        result: Result<M::Response, ProposeError>,
+    ) {
+        let is_duplicate = self.acknowledged.contains_key(&request.tag);
+        match result {
+            Ok(response) => {
+                self.applied(request.tag, &response);
+                self.acknowledge(request);
+            }
+            Err(ProposeError::ResponseDiscarded { .. }) if is_duplicate => {
+                self.reached.push("late duplicate rejected");
+            }
+            Err(ProposeError::ResponseDiscarded { .. })
+                if self.ledger.open().may_lack_response(request.tag) =>
+            {
+                self.acknowledge(request);
+            }
+            // This error does not indicate whether an earlier attempt was applied.
+            Err(ProposeError::SessionExpired { session })
+                if self.max_sessions <= SMALL_SESSION_LIMIT =>
+            {
+                self.reached.push("session expired");
+                self.session.take_if(|known| known.id() == session);
+            }
+            Err(error @ (ProposeError::Unknown(_) | ProposeError::Unavailable(_))) => {
+                self.errors.push((call, error));
+                self.again.push(request);
+            }
+            Err(error) => {
+                let text = format!("{} returned \"{error}\" without a cause", call.incarnation);
+                self.violate("sessions", text);
+            }
+        }
+    }
+
+    fn acknowledge(&mut self, request: SessionRequest) {
+        if let Some(session) = &mut self.session {
+            session.acknowledge(request.id);
+        }
+        self.acknowledged.insert(request.tag, request);
     }
 
     fn applied(&mut self, tag: u64, response: &M::Response) {

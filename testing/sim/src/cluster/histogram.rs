@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use littleraft::Context;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
@@ -9,8 +10,13 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use crate::{Options, Report, Simulation};
 
 /// A state machine that counts how often each byte was proposed, and responds with the new count.
+/// Some bytes start a timer, which removes the count of the highest byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Histogram(pub BTreeMap<u8, u64>);
+pub struct Histogram(
+    pub BTreeMap<u8, u64>,
+    /// The deadline of the timer, in milliseconds since the Unix epoch.
+    Option<u64>,
+);
 
 impl Histogram {
     /// Creates the simulation that the command-line tool runs.
@@ -37,15 +43,27 @@ impl RawStateMachine for Histogram {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
     const RESPONSE_ENCODING: Option<Encoding<u64>> = Some(Encoding::MESSAGE_PACK);
 
-    fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
+    fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
+        if command[0] % 10 == 9 {
+            let now = context.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+            self.1 = Some(now.as_millis() as u64 + u64::from(command[0]));
+        }
         let count = self.0.entry(command[0]).or_default();
         *count += 1;
         Ok(*count)
     }
+    fn next_deadline(&self) -> Option<SystemTime> {
+        Some(UNIX_EPOCH + Duration::from_millis(self.1?))
+    }
+    fn on_timer(&mut self, _: &Context) {
+        self.0.pop_last();
+        self.1 = None;
+    }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         let pairs = self.0.iter();
         let pairs = pairs.flat_map(|(byte, count)| [*byte].into_iter().chain(count.to_le_bytes()));
-        Ok(pairs.collect())
+        let deadline = self.1.into_iter().flat_map(u64::to_le_bytes);
+        Ok(pairs.chain(deadline).collect())
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut bytes = Vec::new();
@@ -53,14 +71,15 @@ impl RawStateMachine for Histogram {
         let count = |pair: &[u8]| {
             u64::from_le_bytes(pair[1..].try_into().expect("count should be 8 bytes long"))
         };
-        let pairs = bytes.chunks(9).map(|pair| (pair[0], count(pair)));
-        self.0 = pairs.collect();
+        let pairs = bytes.chunks_exact(9);
+        self.1 = pairs.remainder().try_into().ok().map(u64::from_le_bytes);
+        self.0 = pairs.map(|pair| (pair[0], count(pair))).collect();
         Ok(())
     }
     fn digest(&self) -> Option<u64> {
         let fold = |sum: u64, (byte, count): (&u8, &u64)| {
             (sum ^ u64::from(*byte) ^ count << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15)
         };
-        Some(self.0.iter().fold(1, fold))
+        Some(self.0.iter().fold(self.1.unwrap_or(1), fold))
     }
 }

@@ -37,7 +37,7 @@ impl History {
 
     pub(super) fn answered(&mut self, tag: u64) {
         if let Some((_, ended)) = self.commands.get_mut(&tag) {
-            *ended = Some(self.now);
+            ended.get_or_insert(self.now);
         }
     }
 

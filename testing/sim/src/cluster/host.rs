@@ -114,6 +114,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             chunk_bytes: random.between(16, 2_000) as usize,
             stored_every: self.stored_every,
             stages: self.disks.is_some() && sizes.chance(500),
+            stores_commands: self.stores_commands,
+            has_slow_machine: sizes.chance(500),
             piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
         let host = Host {

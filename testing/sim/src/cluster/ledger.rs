@@ -1,7 +1,7 @@
 //! A record of all applied commands. All replicas must agree on each command, its response and the
 //! resulting state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -49,6 +49,16 @@ pub(super) struct Ledger {
     /// result.
     applied: BTreeMap<LogIndex, (u64, Applied)>,
     places: BTreeMap<u64, LogIndex>,
+    /// The digest after each timer, by the timer's index and the digest before it.
+    timers: BTreeMap<(LogIndex, Option<u64>), Option<u64>>,
+    /// When a timer last fired on any replica.
+    pub(super) timer_fired_at: u64,
+    /// The entries that a replica had stored but not committed when it crashed.
+    pub(super) lost_responses: BTreeSet<LogIndex>,
+    /// Whether a response was large or failed to encode, in which case sessions may discard it.
+    pub(super) has_uncacheable_response: bool,
+    /// The coverage points that state machines have reached.
+    pub(super) reached: Vec<&'static str>,
     pub(super) violation: Option<Violation>,
     /// Whether violations are ignored, because a scenario has deliberately destroyed durable data.
     pub(super) is_closed: bool,
@@ -89,6 +99,26 @@ impl Ledger {
         self.applied.insert(place, (self.now, new));
     }
 
+    /// Records the digests of a state before and after its timer fired.
+    pub(super) fn record_timer(
+        &mut self,
+        index: LogIndex,
+        before: Option<u64>,
+        after: Option<u64>,
+    ) {
+        self.timers.entry((index, before)).or_insert(after);
+        self.timer_fired_at = self.now;
+        self.reached.push("timer fired");
+    }
+
+    /// Returns whether a command was applied, and a replica may lack its response.
+    pub(super) fn may_lack_response(&self, tag: u64) -> bool {
+        let index = self.places.get(&tag);
+        index.is_some_and(|index| {
+            self.has_uncacheable_response || self.lost_responses.contains(index)
+        })
+    }
+
     /// Checks the digest of a state that was restored from a snapshot. `next` is the index of the
     /// command that the replica is about to apply.
     pub(super) fn compare(&mut self, by: Incarnation, next: LogIndex, digest: Option<u64>) {
@@ -96,7 +126,11 @@ impl Ledger {
         let Some((place, (_, known))) = before else {
             return;
         };
-        let differs = matches!((known.digest, digest), (Some(known), Some(own)) if known != own);
+        let mut expected = known.digest;
+        for index in *place..next {
+            expected = *self.timers.get(&(index, expected)).unwrap_or(&expected);
+        }
+        let differs = matches!((expected, digest), (Some(known), Some(own)) if known != own);
         if differs {
             let text = format!(
                 "{by} was restored from a snapshot, but its state differs from that of {} after \

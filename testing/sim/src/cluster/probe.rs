@@ -7,21 +7,41 @@ use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use littleraft::Context;
-use littleraft::raw::{Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager};
-use littleraft_core::Codec;
+use littleraft::raw::{Encoding, LibraryState, LogId, RawStateMachine, Stager};
+use littleraft_engine::Pause;
 use littleraft_engine::raw::Kind;
 use littleraft_wal::Disk;
 
 use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};
+use super::replica::Setup;
 use super::staging::SimStager;
 use super::stored::Stored;
+use crate::random::Random;
 
 /// The tag of a command that is sent to another cluster. The ledger does not record it.
 pub(super) const FOREIGN_TAG: u64 = u64::MAX;
 
 /// A file that marks the state as diverged. It is moved and deleted together with the state.
 pub(super) const DIVERGENCE_FILE: &str = "machine/divergence.tmp";
+
+/// The kind of the transient errors that are injected into `apply`.
+const TRANSIENT: io::ErrorKind = io::ErrorKind::ResourceBusy;
+
+/// The size up to which the responses of a run cannot fill the cache of the sessions.
+const SMALL_RESPONSE_BYTES: usize = 256;
+
+/// Retries injected errors immediately. Other errors stop the replica, because a simulated disk
+/// cannot recover during a work item.
+pub(super) struct RetryInjected;
+
+impl Pause for RetryInjected {
+    fn wait(&mut self, _: u64, error: &io::Error) -> bool {
+        error.kind() == TRANSIENT
+    }
+
+    fn resume(&mut self) {}
+}
 
 pub(super) struct Probe<M> {
     machine: M,
@@ -32,6 +52,9 @@ pub(super) struct Probe<M> {
     /// The on-disk state, if the state is persisted.
     kept: Option<Stored>,
     stager: Option<SimStager>,
+    random: Random,
+    /// The index and the tag of the command whose last attempt has failed.
+    failed: Option<(u64, u64)>,
 }
 
 impl<M: RawStateMachine> Probe<M> {
@@ -49,6 +72,8 @@ impl<M: RawStateMachine> Probe<M> {
             is_restored: false,
             kept: None,
             stager: None,
+            random: Random::new(incarnation.id << 32 | incarnation.start),
+            failed: None,
         }
     }
 
@@ -72,13 +97,38 @@ impl<M: RawStateMachine> Probe<M> {
         })
     }
 
-    /// Persists the state once per `every` commits, and optionally stages incoming snapshots.
-    pub(super) fn kept(mut self, every: u64, stages: bool) -> io::Result<Self> {
-        self.stager = stages.then(|| SimStager(self.disk.clone()));
-        let kept = Stored::open(self.disk.clone(), every, &mut self.machine)?;
+    /// Persists the state as `setup` specifies.
+    pub(super) fn kept(mut self, setup: &Setup) -> io::Result<Self> {
+        self.stager = setup.stages.then(|| SimStager(self.disk.clone()));
+        let kept = Stored::open(self.disk.clone(), setup, &mut self.machine)?;
         self.is_restored = true;
         self.kept = Some(kept);
         Ok(self)
+    }
+
+    /// Fails some attempts to apply a command, and checks that the library retries them.
+    fn inject_error(&mut self, index: u64, tag: u64) -> io::Result<()> {
+        if let Some(failed) = self.failed.take() {
+            let mut ledger = self.ledger.open();
+            ledger.reached.push("apply retried");
+            if failed != (index, tag) {
+                let text = format!("{} did not retry entry {}", self.incarnation, failed.0);
+                ledger.violate("apply retries", text);
+            }
+        }
+        if self.random.chance(50) {
+            self.failed = Some((index, tag));
+            return Err(TRANSIENT.into());
+        }
+        Ok(())
+    }
+
+    fn is_cacheable(response: &M::Response) -> bool {
+        M::RESPONSE_ENCODING.is_some_and(|encoding| {
+            (encoding.encode)(response).is_ok_and(|bytes| {
+                bytes.len() <= SMALL_RESPONSE_BYTES && (encoding.decode)(&bytes).is_ok()
+            })
+        })
     }
 }
 
@@ -112,6 +162,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
             return self.machine.apply(command, context);
         }
+        self.inject_error(place, tag)?;
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine.digest();
             self.ledger.open().compare(self.incarnation, place, digest);
@@ -127,7 +178,12 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             digest: self.machine.digest(),
             by: self.incarnation,
         };
-        self.ledger.open().record(place, applied);
+        let mut ledger = self.ledger.open();
+        ledger.record(place, applied);
+        ledger.has_uncacheable_response |= !Self::is_cacheable(&response);
+        if let Some(stored) = &mut self.kept {
+            stored.store_command(place, &self.machine)?;
+        }
         Ok(response)
     }
 
@@ -141,6 +197,7 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
             None => self.machine.restore(snapshot)?,
         }
         self.is_restored = true;
+        self.kept.iter_mut().for_each(Stored::reset_applied_index);
         self.disk.lose(DIVERGENCE_FILE.as_ref());
         Ok(())
     }
@@ -150,12 +207,20 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
     }
 
     fn on_timer(&mut self, context: &Context) {
+        let (index, before) = (context.index, self.machine.digest());
+        let mut ledger = self.ledger.open();
+        if self
+            .next_deadline()
+            .is_none_or(|deadline| context.time < deadline)
+        {
+            let text = format!(
+                "{} fired a timer at {index} that was not due",
+                self.incarnation
+            );
+            ledger.violate("timers", text);
+        }
         self.machine.on_timer(context);
-    }
-
-    /// Returns the query's read index, so that the client can check it.
-    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-        query.index.to_bytes()
+        ledger.record_timer(index, before, self.machine.digest());
     }
 
     /// Each diverged replica has a different digest, so they never outvote the others.
@@ -193,7 +258,8 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
     }
 
     fn applied_index(probe: &Self) -> Option<u64> {
-        M::Kind::applied_index(&probe.machine)
+        let stored = probe.kept.as_ref().and_then(Stored::applied_index);
+        stored.or_else(|| M::Kind::applied_index(&probe.machine))
     }
 
     fn stager(probe: &Self) -> Option<Arc<dyn Stager>> {

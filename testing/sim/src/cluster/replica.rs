@@ -16,7 +16,7 @@ use littleraft::status::{Campaign, Event, RaftEvent, State};
 use littleraft::storage::{SnapshotFiles, SnapshotMeta, Storage, Write};
 use littleraft::transport::Message;
 use littleraft_core::message::SnapshotOutcome;
-use littleraft_core::{Entry, Input, MemberId, Now, Raft};
+use littleraft_core::{Codec, Entry, Input, MemberId, Now, Raft};
 use littleraft_engine::join::Mode;
 use littleraft_engine::storage::save;
 use littleraft_engine::{
@@ -30,6 +30,7 @@ use super::checks::{Durable, RecordingStorage};
 use super::disk::{Failure, LOG_DIR, SimDisk};
 use super::fault::Fault;
 use super::leader_tasks::RunningTasks;
+use super::probe::RetryInjected;
 use super::progress::Progress;
 use crate::random::Random;
 
@@ -63,6 +64,10 @@ pub(super) struct Setup {
     /// The number of commits between two writes of the state machine's state to disk. Zero means
     /// that the state is kept only in memory.
     pub(super) stored_every: u64,
+    /// Whether a durable state machine also writes each command, and reports its `applied_index`.
+    pub(super) stores_commands: bool,
+    /// Whether the state machine cannot keep up with the clients while its disk is slow.
+    pub(super) has_slow_machine: bool,
     /// Whether a durable state machine stages incoming snapshots.
     pub(super) stages: bool,
     /// The maximum delay before each snapshot chunk, which limits the transfer rate.
@@ -91,6 +96,8 @@ pub(super) struct Replica<M: RawStateMachine> {
     applier: Applier<M>,
     snapshots: Arc<dyn SnapshotFiles>,
     chunk_bytes: usize,
+    /// Whether the state machine is currently slow, so that most batches are interrupted.
+    pub(super) is_machine_slow: bool,
     /// The startup time, on the replica's monotonic clock.
     started_at: u64,
     inbox: VecDeque<EngineInput<M>>,
@@ -174,7 +181,8 @@ pub(super) struct StepOutput {
 
 impl<M: RawStateMachine> Replica<M> {
     /// Takes over a node whose engine has started.
-    pub(super) fn new(node: Node<M>, workers: Workers<M>, setup: &Setup, now: Now) -> Self {
+    pub(super) fn new(node: Node<M>, mut workers: Workers<M>, setup: &Setup, now: Now) -> Self {
+        workers.applier.retry_with(RetryInjected);
         Self {
             node,
             log: workers.log,
@@ -182,6 +190,7 @@ impl<M: RawStateMachine> Replica<M> {
             applier: workers.applier,
             snapshots: workers.snapshots,
             chunk_bytes: setup.chunk_bytes,
+            is_machine_slow: false,
             started_at: now.monotonic,
             inbox: VecDeque::new(),
             is_woken: false,
@@ -282,7 +291,7 @@ impl<M: RawStateMachine> Replica<M> {
                     return Ok(self.run_store(work));
                 }
             }
-            Part::Applier => self.run_applier(random)?,
+            Part::Applier => return self.run_applier(random),
             Part::Saver => self.run_saver(),
             Part::Sender => self.read_pieces(),
         }
@@ -315,6 +324,10 @@ impl<M: RawStateMachine> Replica<M> {
             .iter()
             .filter(|work| matches!(work, ApplyWork::Install(_)));
         self.installs += installs.count() as u64;
+        let is_split = |pair: &[_]| matches!(pair, [ApplyWork::Read(_), ApplyWork::Batch(_)]);
+        if outputs.apply.windows(2).any(is_split) {
+            output.noted = Some("slow batch split for a read");
+        }
         self.to_files.extend(outputs.files.drain(..));
         self.to_apply.extend(outputs.apply.drain(..));
         self.node.status().update(self.engine(), &outputs.events);
@@ -442,15 +455,24 @@ impl<M: RawStateMachine> Replica<M> {
         })
     }
 
-    fn run_applier(&mut self, random: &mut Random) -> Result<(), StopReason> {
+    fn run_applier(&mut self, random: &mut Random) -> Result<StepOutput, StopReason> {
+        let mut output = StepOutput::default();
         let Some(work) = self.to_apply.pop_front() else {
-            return Ok(());
+            return Ok(output);
         };
-        let done = self.applier.run_until(work, &mut || random.chance(50))?;
+        let permille = if self.is_machine_slow { 700 } else { 50 };
+        let done = self
+            .applier
+            .run_until(work, &mut || random.chance(permille))?;
         if let Some(rest) = done.rest {
             self.to_apply.push_front(rest);
+            output.reached = Some("batch interrupted");
         }
-        self.inbox.extend(done.answer.map(EngineInput::Raft));
+        if let Some(Input::Answer(query, answer)) = done.answer {
+            // Answer with the index of the state that the query observed, which the client checks.
+            let answer = answer.map(|_| self.applied().to_bytes());
+            self.give(EngineInput::Raft(Input::Answer(query, answer)));
+        }
         if let Some(applied) = done.applied {
             let before = self.reported.replace(applied.index);
             self.give(EngineInput::Applied(applied));
@@ -473,7 +495,7 @@ impl<M: RawStateMachine> Replica<M> {
                 self.inbox.extend(found.map(EngineInput::Unreadable));
             }
         }
-        Ok(())
+        Ok(output)
     }
 
     /// Reads a whole snapshot into memory, so that its chunks can be returned when the engine

@@ -65,7 +65,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         } else {
             slow * MILLI
         };
-        let apply_max = slow * 200 * MICRO;
+        let apply_max = if host.is_slow && host.setup.has_slow_machine {
+            200 * MILLI
+        } else {
+            slow * 200 * MICRO
+        };
         let mut todo = Vec::new();
         for (part, most) in [
             (Part::Core, 30 * MICRO),
@@ -122,6 +126,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(running) = &mut host.running else {
             return;
         };
+        running.set_machine_slow(host.is_slow && host.setup.has_slow_machine);
         let output = match running.run(part, now, &mut self.random) {
             Ok(output) => output,
             Err(reason) => return self.failed(id, &reason),

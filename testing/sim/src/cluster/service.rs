@@ -1,7 +1,8 @@
-//! Checks that a fault-free cluster accepts all commands, and that cluster time advances steadily
-//! when wall clocks jump.
+//! Checks that a fault-free cluster accepts all commands and fires timers, and that cluster time
+//! advances steadily when wall clocks jump.
 
 use std::fmt::Debug;
+use std::time::{Duration, UNIX_EPOCH};
 
 use littleraft::raw::RawStateMachine;
 
@@ -50,6 +51,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.violate("service", text);
         }
         self.check()
+    }
+
+    /// Checks that the timer of the leader's state machine is not overdue.
+    pub(super) fn check_timer(&mut self) -> Result<(), Violation> {
+        let Some(host) = self.leader().map(|id| &self.hosts[&id]) else {
+            return Ok(());
+        };
+        let leader = host.running.as_ref().expect("leader should be running");
+        let time = host.clock.shows(self.now).wrapping_add(leader.time_ahead());
+        let limit = UNIX_EPOCH + Duration::from_nanos(time.saturating_sub(SECOND));
+        let deadline = leader.machine().and_then(M::next_deadline);
+        // `on_timer` may leave the deadline in the past, in which case it is called repeatedly.
+        let has_fired = self.now < self.ledger.open().timer_fired_at + SECOND;
+        let is_on_time = has_fired || deadline.is_none_or(|deadline| deadline >= limit);
+        self.ensure(is_on_time, "timers", || {
+            "a timer is more than a second overdue in a fault-free cluster".into()
+        })
     }
 
     /// Makes all wall clocks jump, and then transfers leadership. Entry timestamps must follow the

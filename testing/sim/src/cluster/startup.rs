@@ -250,11 +250,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         let mut machine = Probe::new(machine, host.disk.clone(), incarnation, self.ledger.clone());
         if is_in_memory && host.setup.stored_every > 0 {
-            return machine.kept(host.setup.stored_every, host.setup.stages);
-        }
-        // An application with an in-memory state loads the data to import at every start.
-        if is_in_memory && self.imports(id) && id == 1 {
+            machine = machine.kept(&host.setup)?;
+        } else if is_in_memory && self.imports(id) && id == 1 {
+            // An application with an in-memory state loads the data to import at every start.
             machine.preload(&self.bootstrap.command)?;
+        }
+        let committed = Probe::last_persisted(&machine).map_or(0, |(position, _)| position.index);
+        if let Some(applied) = Probe::applied_index(&machine).filter(|index| *index > committed) {
+            let mut ledger = self.ledger.open();
+            ledger.lost_responses.extend(committed + 1..=applied);
+            ledger
+                .reached
+                .push("restart between a stored command and its commit");
         }
         Ok(machine)
     }

@@ -11,6 +11,7 @@ use littleraft_wal::Disk;
 use minicbor::{Decode, Encode};
 
 use super::disk::{MACHINE_DIR, SimDisk};
+use super::replica::Setup;
 use crate::random::hash;
 
 const CHECKSUM_BYTES: usize = 8;
@@ -24,6 +25,10 @@ pub(super) struct Stored {
     since: u64,
     /// The latest commit, unless it has been written.
     pending: Option<(LogId, LibraryState)>,
+    /// Whether each command is written before its batch is committed.
+    stores_commands: bool,
+    /// The index of the last command that was written in that way, or zero.
+    applied: u64,
     /// Whether the file exists.
     pub(super) exists: bool,
 }
@@ -32,13 +37,15 @@ impl Stored {
     /// Restores `machine` from the disk.
     pub(super) fn open<M: RawStateMachine>(
         disk: SimDisk,
-        every: u64,
+        setup: &Setup,
         machine: &mut M,
     ) -> io::Result<Self> {
         let mut kept = Self {
             disk,
             stored: Default::default(),
-            every,
+            every: setup.stored_every,
+            stores_commands: setup.stores_commands,
+            applied: 0,
             since: 0,
             pending: None,
             exists: false,
@@ -54,10 +61,33 @@ impl Stored {
         let mut bytes = vec![0; file.length()? as usize];
         file.read_at(&mut bytes, 0)?;
         let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
-        let (position, library, state) = parse(bytes.into()).map_err(damaged)?;
+        let Content(position, library, state, applied) = parse(bytes.into()).map_err(damaged)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
         (kept.stored, kept.exists) = ((position, LibraryState(library)), true);
+        kept.applied = applied;
         Ok(kept)
+    }
+
+    pub(super) fn applied_index(&self) -> Option<u64> {
+        self.stores_commands.then_some(self.applied)
+    }
+
+    pub(super) fn reset_applied_index(&mut self) {
+        self.applied = 0;
+    }
+
+    /// Writes the state after the command at `index`, if each command has its own transaction.
+    pub(super) fn store_command<M: RawStateMachine>(
+        &mut self,
+        index: u64,
+        machine: &M,
+    ) -> io::Result<()> {
+        if !self.stores_commands {
+            return Ok(());
+        }
+        self.applied = index;
+        let (upto, library) = self.pending.take().unwrap_or_else(|| self.last_persisted());
+        self.write(upto, &library, machine)
     }
 
     pub(super) fn last_persisted(&self) -> (LogId, LibraryState) {
@@ -97,7 +127,8 @@ impl Stored {
         machine.snapshot()?.write_to(&mut state)?;
         let dir = Path::new(MACHINE_DIR);
         let file = self.disk.create(&dir.join("state.tmp"))?;
-        file.write_at(&encode(upto, library, state), 0)?;
+        let content = Content(upto, library.0.clone(), state.into(), self.applied);
+        file.write_at(&encode(&content), 0)?;
         file.sync_data()?;
         self.disk
             .rename(&dir.join("state.tmp"), &dir.join("state"))?;
@@ -114,21 +145,21 @@ struct Content(
     #[n(0)] LogId,
     #[cbor(n(1), with = "codec::payload")] Bytes,
     #[cbor(n(2), with = "codec::payload")] Bytes,
+    #[n(3)] u64,
 );
 
-fn encode(upto: LogId, library: &LibraryState, state: Vec<u8>) -> BytesMut {
-    let content = Content(upto, library.0.clone(), state.into()).to_bytes();
+fn encode(content: &Content) -> BytesMut {
+    let content = content.to_bytes();
     let mut bytes = BytesMut::with_capacity(CHECKSUM_BYTES + content.len());
     bytes.put_u64_le(hash(0, &content));
     bytes.put_slice(&content);
     bytes
 }
 
-fn parse(mut bytes: Bytes) -> Result<(LogId, Bytes, Bytes), DecodeError> {
+fn parse(mut bytes: Bytes) -> Result<Content, DecodeError> {
     let checksum = bytes.try_get_u64_le().unwrap_or_default();
     if hash(0, &bytes) != checksum {
         return Err(DecodeError::Invalid("checksum mismatch".into()));
     }
-    let Content(upto, library, state) = Content::from_bytes(bytes)?;
-    Ok((upto, library, state))
+    Content::from_bytes(bytes)
 }

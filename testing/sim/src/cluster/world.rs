@@ -148,6 +148,7 @@ pub(super) struct World<'a, M: RawStateMachine<Response: Debug>> {
     pub(super) witnesses: Option<Random>,
     /// How often durable state machines persist their state. See [`Setup`].
     pub(super) stored_every: u64,
+    pub(super) stores_commands: bool,
     pub(super) timing: Timing,
     /// The maximum clock drift, in parts per million. If leases are enabled, they are configured to
     /// tolerate this drift.
@@ -182,6 +183,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             .then(|| Layout::generate(options.replicas, &mut random));
         let replicas = layout.map_or(replicas, Layout::initial_members);
         let stored_every = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(options.disks)..]);
+        let stores_commands = stored_every > 0 && random.chance(300);
         let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = generate_timing(&mut random);
         let drift = generate_drift(&mut random);
@@ -238,6 +240,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             leaders: BTreeMap::new(),
             witnesses,
             stored_every,
+            stores_commands,
             timing,
             drift,
             leases,
@@ -285,6 +288,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.wait_for_short_timeouts()?;
         self.settle()?;
         self.serve_all()?;
+        self.check_timer()?;
         self.check_clock_jumps()?;
         self.settle()?;
         self.check_leader_stability()?;
@@ -389,7 +393,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
             SimEvent::EndOfTear { leader, committed } => self.end_of_tear(leader, committed),
         }
         self.clients.look();
-        let reached = std::mem::take(&mut self.clients.reached);
+        let mut reached = std::mem::take(&mut self.clients.reached);
+        reached.append(&mut self.ledger.open().reached);
         for what in reached.into_iter().chain(self.checks.reached()) {
             self.reach(what);
         }
