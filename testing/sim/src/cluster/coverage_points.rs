@@ -33,6 +33,8 @@ const REACHED: &[&str] = &[
     "removal notice for another directory delivered",
     "leftover process rejected",
     "replica joined beside a fault",
+    "distant learner promoted during writes",
+    "distant replacement promoted during writes",
     "removal rejected beside a fault",
     "failed member removed",
     "read error while running",

@@ -113,6 +113,16 @@ impl Environment {
         }
     }
 
+    /// Returns these parameters with a replication window that suits a long round trip.
+    pub(super) fn with_high_throughput(self) -> Self {
+        Self {
+            max_message_bytes: 64 << 10,
+            max_in_flight_bytes: 16 << 20,
+            max_in_flight_messages: 256,
+            ..self
+        }
+    }
+
     /// Returns the parameters for the fault-free phase, which has only short delays.
     pub(super) fn calm(self) -> Self {
         Self {

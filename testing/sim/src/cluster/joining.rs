@@ -49,7 +49,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    fn new_joiner(&mut self, contact: u64) -> u64 {
+    pub(super) fn new_joiner(&mut self, contact: u64) -> u64 {
         let (id, is_witness) = (self.hosts.len() as u64 + 1, self.is_next_a_witness());
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;

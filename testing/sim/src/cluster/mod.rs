@@ -43,6 +43,7 @@ mod partial_repair;
 mod paused_round;
 mod probe;
 mod progress;
+mod promotion;
 mod quorum_loss;
 mod reads;
 #[cfg(test)]

@@ -315,11 +315,12 @@ impl<'a, M: RawStateMachine<Response: Debug>> World<'a, M> {
         self.check_digests();
         self.check()?;
         // Each of these scenarios leaves the cluster unfit for another one.
-        match self.random.below(8) {
+        match self.random.below(10) {
             0 => self.join_beside_a_fault(),
             1 => self.remove_beside_a_fault(),
             2 | 3 => self.run_on_slow_links(),
             4 => self.degrade_members(),
+            5 | 6 => self.promote_during_writes(),
             _ => self.leave_one_copy(),
         }
     }
