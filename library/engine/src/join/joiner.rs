@@ -244,6 +244,11 @@ impl Joiner {
             }
             (Some(Ok(first)), _) => return Outcome::Founded(first),
             (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
+            // Starting the former members would not help.
+            (
+                Some(Err(JoinError::FormerMembers(..))),
+                Some((by, reason @ JoinRejection::OtherCluster)),
+            ) => JoinError::Rejected { by, reason },
             (Some(Err(error)), _) => error,
             (None, Some((by, reason))) => JoinError::Rejected { by, reason },
             (None, None) => self.no_member(),

@@ -157,7 +157,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.host(id).node = Some(node);
                 self.finish_move(id);
             }
-            Step::Waiting(error) => self.wait(id, node, error.to_string()),
+            Step::Waiting(error) => {
+                self.wait(id, node, error.to_string());
+                self.remove_blocked_import(id, &error);
+            }
             Step::Continue | Step::Started => unreachable!("node should have taken all its steps"),
         }
     }
@@ -193,10 +196,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn failed_to_start(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = Corruption::of_start(error).is_some();
-        // A corrupt version in the identity file looks like another format, so it is not repaired
-        // automatically.
-        let is_other_format = text.contains("has format version");
-        let needs_operator = is_other_format || (is_corrupt && !self.hosts[&id].setup.heals);
+        let needs_operator = is_corrupt && !self.hosts[&id].setup.heals;
         let is_misplaced = matches!(
             error,
             StartError::NotAccepted {
