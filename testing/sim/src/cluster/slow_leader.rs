@@ -37,7 +37,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Degradation::Distance(_) | Degradation::Jitter(_) => has_priorities,
             _ => false,
         };
-        if may_keep_leader || self.random.chance(400) {
+        // With clock drift, one member's pings can repeatedly fall just before the common pause, so
+        // that only its round trips include that pause.
+        let is_uniform = self.drift == 0 || !matches!(degradation, Degradation::Throttled(_));
+        if may_keep_leader || (self.random.chance(400) && is_uniform) {
             self.degrade(&self.members(), degradation);
             self.check_no_election(PERIOD)?;
             self.reach("equally slow members kept their leader");
