@@ -87,7 +87,7 @@ pub enum JoinRejection {
     /// A process with the same replica id still responds.
     #[n(5)]
     StillActive,
-    /// The peer belongs to another cluster than the replica's data or settings require.
+    /// The peer belongs to another cluster than the replica's data.
     #[n(6)]
     OtherCluster,
     /// The peer has no leader.
@@ -146,9 +146,8 @@ impl fmt::Display for JoinRejection {
             }
             Self::StillActive => "another process with this replica id still responds",
             Self::OtherCluster => {
-                "it belongs to another cluster than this replica's data, import or `cluster_id`; \
-                 stop it if that cluster was abandoned, and otherwise move this replica's data \
-                 aside and remove those settings"
+                "it belongs to another cluster than this replica's data; stop it if that cluster \
+                 was abandoned, and otherwise move this replica's data aside"
             }
             Self::NoLeader | Self::Repairing => {
                 let state = match self {

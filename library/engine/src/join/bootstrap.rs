@@ -122,18 +122,6 @@ impl Joiner {
         self.settings.imports && (is_undecided || self.is_founder())
     }
 
-    pub(super) fn has_state_to_import(&self) -> bool {
-        let has_state = match self.data {
-            // A state in memory cannot be inspected.
-            Data::Empty => !self.settings.is_durable,
-            Data::Unreplicated => true,
-            // With a member file, this is a member that has lost its log, and needs a repair.
-            Data::StateOnly(_) => self.former.members.is_empty(),
-            Data::Restored(_) | Data::Corrupt(_) => false,
-        };
-        has_state && self.settings.imports && self.is_founder()
-    }
-
     /// Returns whether any other replica could admit this one.
     pub fn may_have_peers(&self) -> bool {
         self.settings.mode != Mode::Bootstrap
@@ -306,7 +294,7 @@ impl Joiner {
         }
     }
 
-    fn is_founder(&self) -> bool {
+    pub(super) fn is_founder(&self) -> bool {
         self.bootstrap.founder() == Some(self.id.replica)
     }
 

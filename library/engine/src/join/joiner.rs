@@ -244,11 +244,6 @@ impl Joiner {
             }
             (Some(Ok(first)), _) => return Outcome::Founded(first),
             (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
-            // Starting the former members would not help.
-            (
-                Some(Err(JoinError::FormerMembers(..))),
-                Some((by, reason @ JoinRejection::OtherCluster)),
-            ) => JoinError::Rejected { by, reason },
             (Some(Err(error)), _) => error,
             (None, Some((by, reason))) => JoinError::Rejected { by, reason },
             (None, None) => self.no_member(),
@@ -280,7 +275,10 @@ impl Joiner {
                 others(self.former.followed_members()),
                 others(&self.bootstrap.members),
             ];
-            let learned = listed.into_iter().flatten().chain(self.contacts.clone());
+            // A cluster that blocks an import must not admit the founder, and replace its state.
+            let is_importing = self.settings.imports && self.is_founder();
+            let contacts = self.contacts.iter().filter(|_| !is_importing);
+            let learned = listed.into_iter().flatten().chain(contacts.cloned());
             addresses.extend(learned.map(|address| (address, false)));
         }
         let configured = [
@@ -329,14 +327,8 @@ impl Joiner {
     }
 
     fn send(&mut self, address: String, to: MemberId, body: Body) {
-        // An import names a random cluster, so that no existing one admits it and replaces its state.
-        let cluster = if self.has_state_to_import() {
-            self.process
-        } else {
-            self.cluster()
-        };
         let message = Message {
-            cluster,
+            cluster: self.cluster(),
             from: self.id,
             to,
             process: self.process,

@@ -30,8 +30,6 @@ pub struct Settings {
     pub cluster: Option<u64>,
     /// Whether the founder's existing state becomes the initial state of the cluster.
     pub imports: bool,
-    /// Whether the state machine stores its state on disk.
-    pub is_durable: bool,
     /// The application's condition for bootstrapping a new cluster.
     pub check: Option<BootstrapCheck>,
     /// How long a request without a timeout of its own waits for the replica to join.

@@ -117,7 +117,6 @@ impl<M: RawStateMachine> Builder<M> {
             join_at: self.join_at.clone(),
             cluster: self.config.cluster_id,
             imports: self.imports,
-            is_durable: M::Kind::IS_DURABLE,
             check: self.bootstrap_check.clone(),
             timeout: self.config.timeout,
         }

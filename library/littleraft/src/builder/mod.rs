@@ -206,13 +206,12 @@ impl<M: RawStateMachine> Builder<M> {
     /// the initial member with the lowest id that is not a witness, and its state is whatever the
     /// factory returns or opens. All other members receive a snapshot.
     ///
-    /// The setting has no effect on any other replica, or once the founder has a cluster, so all
-    /// replicas can share it. Another replica with existing data on disk stops with
+    /// The setting has no effect on any other replica, or once there is a cluster, so all replicas
+    /// can share it. Another replica with existing data on disk stops with
     /// [`ExistingState`](crate::error::StartError::ExistingState).
     ///
-    /// A founder with a state to import never joins an existing cluster. A state in memory always
-    /// counts as one, so remove the setting after the bootstrap, or the founder will not rejoin
-    /// after a disk loss.
+    /// The founder joins an existing cluster only through a host in its settings or its member file,
+    /// as after a disk loss. If other members of that cluster are running, they block the import.
     pub fn import(mut self) -> Self {
         self.imports = true;
         self

@@ -80,7 +80,6 @@ fn settings(id: u64) -> Settings {
         join_at: Vec::new(),
         cluster: None,
         imports: false,
-        is_durable: false,
         check: None,
         timeout: Duration::from_secs(5),
     }
@@ -254,7 +253,6 @@ fn run(values: &mut Values) -> Option<State> {
         mode,
         members: voters(count),
         imports: values.flag(),
-        is_durable: false,
         ..settings(1)
     };
     let observer = Observer::new(settings.id, Vec::new());

@@ -166,7 +166,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
             JoinRejection::OtherAddress(hosts.address(1).into()),
         ),
     ] {
-        let copy = hosts.on(4, 1).members(hosts.members(3));
+        let copy = hosts.on(4, 1).members(hosts.members(3)).import();
         let copy = hosts.start_store(with_token(copy, token));
         await_rejection(&copy, &reason);
         stop([copy]);
@@ -182,22 +182,6 @@ fn wiped_importer_without_a_member_file_rejoins() {
     stop([first]);
     hosts.wipe(1);
     assert_eq!(total(&hosts.start_store(hosts.initial(1, 3).import())), 100);
-}
-
-#[test]
-fn importer_without_its_log_is_repaired_only_with_its_member_file() {
-    let hosts = Hosts::new();
-    let [first, _second, _third] = imported(&hosts);
-    stop([first]);
-    hosts.delete_log(1);
-    let first = hosts.start_store(hosts.initial(1, 3).import());
-    assert_eq!(total(&first), 100);
-
-    stop([first]);
-    hosts.delete_log(1);
-    fs::remove_file(hosts.member_file(1)).unwrap();
-    let first = hosts.start_store(hosts.initial(1, 3).import());
-    await_rejection(&first, &JoinRejection::OtherCluster);
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use std::fs;
 
-use littleraft::error::{JoinError, JoinRejection, StartError};
+use littleraft::error::{JoinError, StartError};
 use littleraft::{Builder, Replica};
 
 use crate::common::hosts::{
-    FIRST, Hosts, await_healthy, await_joining, await_rejection, await_voters, commands, remove,
-    with_token,
+    FIRST, Hosts, await_healthy, await_joining, await_voters, commands, remove, with_token,
 };
 use crate::common::{Journal, copy_dir, outcome, stop, test_config};
 
@@ -118,28 +117,6 @@ fn cluster_with_the_same_settings_blocks_a_bootstrap_until_it_stops() {
     assert_eq!(first.status().cluster_id, 0);
     stop([fourth]);
     assert!(commands(&first).is_empty());
-}
-
-#[test]
-fn import_never_joins_an_existing_cluster() {
-    let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
-    stop([first]);
-    hosts.wipe(1);
-    let backup = || Journal {
-        commands: vec!["backup".into()],
-        ..Journal::default()
-    };
-    let first = hosts.track(hosts.initial(1, 3).import().start(backup).unwrap());
-    await_rejection(&first, &JoinRejection::OtherCluster);
-    assert_eq!(second.status().members[0].replacement, None);
-
-    stop([second, third]);
-    let [second, _third] = [2, 3].map(|id| {
-        hosts.wipe(id);
-        hosts.start(hosts.initial(id, 3))
-    });
-    assert_eq!(commands(&second), ["backup"]);
 }
 
 #[test]

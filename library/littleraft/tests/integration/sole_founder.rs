@@ -1,5 +1,8 @@
 //! Clusters that have grown from one initial member, which has nobody to consult after a disk loss.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use littleraft::Replica;
 use littleraft::error::{JoinError, StartError, StopReason};
 use littleraft::membership::MemberChange;
@@ -130,4 +133,32 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
         matches!(reason, StopReason::ClusterConflict { .. }),
         "{reason}"
     );
+}
+
+#[test]
+fn import_waits_until_the_old_members_have_stopped() {
+    let hosts = Hosts::new();
+    grow_and_stop(&hosts);
+    hosts.wipe(1);
+    let old = start_others(&hosts);
+    assert_eq!(commands(&old[0]), [FIRST]);
+    let backup = || Journal {
+        commands: vec!["backup".into()],
+        ..Journal::default()
+    };
+    // The check stands in for the wait for pings, which a busy host could exceed.
+    let is_pinged = Arc::new(AtomicBool::new(false));
+    let flag = is_pinged.clone();
+    let check = move || {
+        flag.load(Ordering::SeqCst)
+            .then_some(())
+            .ok_or(String::new())
+    };
+    let builder = hosts.initial(1, 1).import().before_bootstrap(check);
+    let first = hosts.track(builder.start(backup).unwrap());
+    hosts.await_report(1, "same settings is running");
+    is_pinged.store(true, Ordering::SeqCst);
+    assert_eq!(old[0].status().members[0].replacement, None);
+    stop(old);
+    assert_eq!(commands(&first), ["backup"]);
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use littleraft::error::{JoinError, JoinRejection};
 use littleraft::raw::RawStateMachine;
 use littleraft_engine::EngineInput;
 use littleraft_engine::join::Mode;
@@ -60,8 +59,6 @@ pub(super) struct Bootstrap {
     pub(super) committed: BTreeSet<u64>,
     /// The hosts that have lost a log.
     pub(super) wiped: BTreeSet<u64>,
-    /// Whether the operator has removed the import from the settings.
-    is_import_removed: bool,
 }
 
 impl Bootstrap {
@@ -104,26 +101,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns whether the replica is configured to import the founder's state.
     pub(super) fn imports(&self, id: u64) -> bool {
-        self.bootstrap.state == InitialState::Imported
-            && id <= self.initial_members.len() as u64
-            && !self.bootstrap.is_import_removed
-    }
-
-    /// Restarts the founder without its import, if that keeps it from rejoining the cluster.
-    pub(super) fn remove_blocked_import(&mut self, id: u64, reason: &JoinError) {
-        let is_blocked = matches!(
-            reason,
-            JoinError::ExistingCluster(_)
-                | JoinError::Rejected {
-                    reason: JoinRejection::OtherCluster,
-                    ..
-                }
-        );
-        if is_blocked && id == 1 && self.imports(id) && self.cluster != 0 {
-            self.log_event("the operator removes the import".into());
-            self.bootstrap.is_import_removed = true;
-            self.kill(id);
-        }
+        self.bootstrap.state == InitialState::Imported && id <= self.initial_members.len() as u64
     }
 
     /// Gives an idle replica the initial members.

@@ -7,7 +7,7 @@ use littleraft_core::join::JoinRequest;
 use littleraft_core::message::Body;
 use littleraft_core::{MemberId, Message, ReplicaId};
 use littleraft_engine::EngineInput;
-use littleraft_engine::identity::token_hash;
+use littleraft_engine::identity::{settings_hash, token_hash};
 use littleraft_engine::join::Mode;
 
 use super::fault::Fault;
@@ -37,7 +37,29 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.kill(id);
             }
         }
+        for id in self.members() {
+            if self.hosts[&id].is_joining() && self.has_obsolete_settings(id) {
+                self.log_event(format!("the operator restarts {id} as an idle replica"));
+                self.host(id).setup.mode = Mode::Idle;
+                self.kill(id);
+            }
+        }
         self.at(INTERVAL, SimEvent::Supervise);
+    }
+
+    /// Returns whether a member's settings are not the initial ones, and name no other member. It
+    /// then ignores its cluster after a wipe.
+    fn has_obsolete_settings(&self, id: u64) -> bool {
+        let settings = self.settings(id);
+        let cluster = self.checks.members();
+        let is_named = |address| {
+            settings.join_at.contains(address)
+                || settings.members.iter().any(|peer| peer.address == *address)
+        };
+        let mut others = cluster.members.iter().filter(|member| member.id.0 != id);
+        settings.mode != Mode::Idle
+            && settings_hash(cluster.token_hash, &settings.members) != cluster.settings_hash
+            && !others.any(|member| is_named(&member.address))
     }
 
     /// Makes a new replica join the cluster through the member `contact`.

@@ -201,7 +201,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    fn settings(&self, id: u64) -> Settings {
+    pub(super) fn settings(&self, id: u64) -> Settings {
         let (setup, address) = (&self.hosts[&id].setup, self.network.address_of(id));
         let mut members: Vec<Member> = match setup.mode {
             Mode::Bootstrap => self.initial_members.clone(),
@@ -220,7 +220,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             join_at: join_at.map(|peer| self.network.address_of(*peer)).collect(),
             cluster: None,
             imports: self.imports(id),
-            is_durable: self.stored_every > 0,
             check: None,
             timeout: setup.engine.timeout,
         }

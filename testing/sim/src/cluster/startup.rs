@@ -157,10 +157,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.host(id).node = Some(node);
                 self.finish_move(id);
             }
-            Step::Waiting(error) => {
-                self.wait(id, node, error.to_string());
-                self.remove_blocked_import(id, &error);
-            }
+            Step::Waiting(error) => self.wait(id, node, error.to_string()),
             Step::Continue | Step::Started => unreachable!("node should have taken all its steps"),
         }
     }

@@ -77,7 +77,6 @@ fn settings(id: u64) -> Settings {
         join_at: Vec::new(),
         cluster: None,
         imports: false,
-        is_durable: false,
         check: None,
         timeout: Duration::from_secs(5),
     }
