@@ -72,7 +72,7 @@ impl LogWriter {
     /// # Errors
     ///
     /// Fails if a write or fsync failed. The replica must then stop, and the writer must not be
-    /// used again. A full disk is not an error: nothing is written, and the next call retries.
+    /// used again. A full disk is not an error: the next call retries the remaining writes.
     pub fn run(
         &mut self,
         works: impl IntoIterator<Item = LogWork>,
@@ -87,9 +87,30 @@ impl LogWriter {
                 self.unwritten.clear();
                 Ok(self.report(last, space.low))
             }
-            Err(StorageError::NoSpace(_)) => Ok(self.report(None, true)),
+            Err(StorageError::NoSpace(_)) => {
+                let last = self.append_prefix()?;
+                Ok(self.report(last, true))
+            }
             Err(fatal) => Err(fatal),
         }
+    }
+
+    /// Persists the oldest writes that fit, and returns the number of the last one. A burst may only
+    /// fit once its first entries have been compacted.
+    fn append_prefix(&mut self) -> Result<Option<u64>, StorageError> {
+        let mut count = self.unwritten.len() / 2;
+        while count > 0 {
+            match self.storage.append(&self.unwritten[..count]) {
+                Ok(_) => break,
+                Err(StorageError::NoSpace(_)) => count /= 2,
+                Err(fatal) => return Err(fatal),
+            }
+        }
+        Ok(self
+            .unwritten
+            .drain(..count)
+            .next_back()
+            .map(|write| write.number))
     }
 
     /// Runs the storage's periodic maintenance.
@@ -105,7 +126,7 @@ impl LogWriter {
         let changed = std::mem::replace(&mut self.low, low) != low;
         LogOutcome {
             flushed,
-            acknowledgement: self.acknowledgement.take_if(|_| flushed.is_some()),
+            acknowledgement: self.acknowledgement.take_if(|_| self.unwritten.is_empty()),
             has_disk_space: changed.then_some(!low),
             retry: low,
         }
@@ -140,6 +161,9 @@ mod tests {
             if self.full.load(Ordering::SeqCst) {
                 return Err(StorageError::no_space("simulated full disk"));
             }
+            if writes.len() > 3 {
+                return Err(StorageError::no_space("simulated small disk"));
+            }
             let mut written = self.written.lock().expect("mutex should not be poisoned");
             written.extend(writes.iter().map(|write| write.number));
             Ok(Space { low: false })
@@ -163,6 +187,17 @@ mod tests {
             write,
             acknowledgement: Some(crate::tests::heartbeat().into()),
         }
+    }
+
+    #[test]
+    fn burst_is_written_in_parts_and_acknowledged_after_the_last() {
+        let mut log = LogWriter::new(Box::new(FillableStorage::default()));
+        let outcome = log.run((1..=4).map(write)).expect("a part should fit");
+        assert_eq!((outcome.flushed, outcome.acknowledgement), (Some(2), None));
+        assert!(outcome.retry);
+        let outcome = log.run([]).expect("the rest should fit");
+        assert_eq!(outcome.flushed, Some(4));
+        assert!(outcome.acknowledgement.is_some());
     }
 
     /// Unlike a failed write, a write that was rejected for lack of space leaves nothing on disk,

@@ -147,6 +147,21 @@ impl Shared {
         }
     }
 
+    /// Returns the number of bytes by which the log may grow, if the free space is known.
+    pub(crate) fn usable_bytes(&self) -> Option<u64> {
+        let free = self.disk.free_bytes(&self.dir)?;
+        if !self.options.leaves_room {
+            return Some(free);
+        }
+        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        // A single segment does not count, because it can only be dropped once it has a successor.
+        let used = match index.segments.len() {
+            1 => 0,
+            _ => index.segments.values().map(|segment| segment.bytes).sum(),
+        };
+        Some(free.saturating_sub(used) / 2)
+    }
+
     pub(crate) fn maintain(&self) -> Result<Appended, AppendError> {
         let mut maintenance = self.maintenance();
         self.check_open()?;
@@ -384,7 +399,10 @@ impl Shared {
             .next_multiple_of(4096)
             .max(self.options.first_bytes())
             .min(planned);
-        let mut bytes = match self.disk.free_bytes(&self.dir) {
+        let mut bytes = match self.usable_bytes() {
+            Some(free) if free < least && self.options.leaves_room => {
+                return Err(PrepareError::Full);
+            }
             Some(free) if free < planned + LEFT_BYTES => least,
             Some(free) => (free / FREE_SPACE_DIVISOR)
                 .next_multiple_of(4096)

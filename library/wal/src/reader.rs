@@ -48,9 +48,9 @@ impl Reader {
         Ok(entries)
     }
 
-    /// Returns the free space of the log's disk, in bytes, or `None` if that is unknown.
+    /// Returns the free space that the log may use, in bytes, or `None` if that is unknown.
     pub fn free_bytes(&self) -> Option<u64> {
-        self.shared.disk.free_bytes(&self.shared.dir)
+        self.shared.usable_bytes()
     }
 
     /// Returns the locations of the requested entries. A segment's file is not recycled while a

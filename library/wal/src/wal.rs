@@ -28,13 +28,16 @@ const BUFFER_BYTES_KEPT: usize = 4 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// The full size of a segment, at least 1 KiB. The first segment is 1 MiB, and sizes double
-    /// until they reach this value, or a sixteenth of the free space.
+    /// until they reach this value, or a sixteenth of the space that the log may still use.
     pub segment_bytes: u64,
     /// The size limit for the newest entries that [`Wal::open`] returns, measured by
     /// [`Entry::bytes`]. The last entry is always included.
     ///
     /// [`Entry::bytes`]: littleraft_core::Entry::bytes
     pub tail_bytes: usize,
+    /// Whether the log leaves as much space free as it uses. A log that only a snapshot can compact
+    /// needs this, because a burst of writes could otherwise take the space of that snapshot.
+    pub leaves_room: bool,
 }
 
 impl Default for Options {
@@ -42,6 +45,7 @@ impl Default for Options {
         Self {
             segment_bytes: 64 << 20,
             tail_bytes: 16 << 20,
+            leaves_room: false,
         }
     }
 }

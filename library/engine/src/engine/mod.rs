@@ -205,8 +205,8 @@ impl<M: RawStateMachine> Engine<M> {
                     self.addresses.handle_unreachable(now.monotonic, peer);
                     self.update_majority();
                 }
-                if let Input::HasDiskSpace(false) = input {
-                    self.outputs.apply.push(ApplyWork::FreeSpace);
+                if let Input::HasDiskSpace(has_space) = input {
+                    self.outputs.apply.push(ApplyWork::DiskFull(!has_space));
                 }
                 self.events.inspect_input(&input);
                 self.raft.step(now, input);

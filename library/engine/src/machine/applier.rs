@@ -74,6 +74,7 @@ pub struct Applier<M: RawStateMachine> {
     newest_bytes: usize,
     /// The index of the last snapshot that was read back in order to free disk space.
     checked: u64,
+    is_disk_full: bool,
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
     received: Option<u64>,
@@ -130,8 +131,8 @@ pub enum ApplyWork<M: RawStateMachine> {
     Snapshot(Responder<u64, ReadError>),
     /// Report the result of saving a snapshot, so that the next snapshot can be taken.
     Saved(Result<SnapshotMeta, Arc<str>>),
-    /// Free disk space if possible, because the disk is full.
-    FreeSpace,
+    /// Report whether the disk is full, in which case the applier tries to free space.
+    DiskFull(bool),
     /// Export entries or a view of the state.
     Export(Export<M>),
 }
@@ -216,6 +217,7 @@ impl<M: RawStateMachine> Applier<M> {
             installed: 0,
             newest_bytes: 0,
             checked: 0,
+            is_disk_full: false,
             received,
             shared_applied: Arc::new(state.position().index.into()),
             state,
@@ -270,7 +272,7 @@ impl<M: RawStateMachine> Applier<M> {
             }
             ApplyWork::Batch(mut batch) => {
                 done.applied = Some(self.apply_batch(&mut batch, should_yield)?);
-                self.limit_disk_usage(&mut done, false);
+                self.limit_disk_usage(&mut done);
                 done.rest = self.rest_of(batch).map(ApplyWork::Batch);
             }
             ApplyWork::Install(base) => {
@@ -305,7 +307,7 @@ impl<M: RawStateMachine> Applier<M> {
             ApplyWork::Snapshot(answer) => {
                 self.snapshot_requests
                     .push((self.state.position().index, answer));
-                self.limit_disk_usage(&mut done, false);
+                self.limit_disk_usage(&mut done);
             }
             ApplyWork::Saved(saved) => {
                 self.saving = false;
@@ -316,9 +318,12 @@ impl<M: RawStateMachine> Applier<M> {
                 self.measure_newest();
                 // Check now whether the next snapshot is already due, because an idle replica would
                 // not check again.
-                self.limit_disk_usage(&mut done, false);
+                self.limit_disk_usage(&mut done);
             }
-            ApplyWork::FreeSpace => self.limit_disk_usage(&mut done, true),
+            ApplyWork::DiskFull(is_full) => {
+                self.is_disk_full = is_full;
+                self.limit_disk_usage(&mut done);
+            }
             ApplyWork::Export(export) => export(Ok(self)),
         }
         Ok(done)
@@ -676,19 +681,20 @@ impl<M: RawStateMachine> Applier<M> {
 
     /// Takes a snapshot if one is due. If space is low, that happens early, and only the newest
     /// snapshot is kept, because a replica without room for the next one can never compact its log.
-    fn limit_disk_usage(&mut self, done: &mut ApplyOutcome<M>, is_full: bool) {
+    fn limit_disk_usage(&mut self, done: &mut ApplyOutcome<M>) {
         let free = done
             .applied
             .map_or_else(|| self.reader.free_bytes(), |batch| batch.free_bytes);
-        let free = free.unwrap_or(u64::MAX);
         // The state may have grown as much as the log, which keeps growing during the snapshot.
-        let size = self.newest_bytes as u64;
-        let is_low = is_full || free < 2 * size + (self.since_bytes + LOG_RESERVE_BYTES) as u64;
+        let needed = self.newest_bytes + self.since_bytes + LOG_RESERVE_BYTES;
+        let is_low = self.is_disk_full || free.is_some_and(|free| free < needed as u64);
         if let Some(index) = is_low.then(|| self.drop_older_snapshot()).flatten() {
             done.applied.get_or_insert_with(|| self.progress()).verified = Some(index);
         }
         let is_worthwhile = self.since_bytes >= EARLY_BYTES_MIN.max(self.newest_bytes / 4);
-        done.job = self.snapshot_if_due(is_low && is_worthwhile && free > size);
+        // A full log cannot grow any further, so any snapshot is worth a try.
+        let is_urgent = self.is_disk_full && self.since_bytes > 0 && self.snapshot_error.is_none();
+        done.job = self.snapshot_if_due(is_low && is_worthwhile || is_urgent);
     }
 
     /// Reads the newest snapshot back, once. If it is intact, deletes the older one and returns the

@@ -9,6 +9,7 @@ use littleraft_engine::join::Settings;
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
+use littleraft_wal::{Options, RealDisk};
 
 use super::Builder;
 use crate::clock;
@@ -53,11 +54,15 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
             return storage;
         }
         let dir = self.settings.chosen_data_dir();
-        let default = M::Kind::IS_WITNESS.then_some(WITNESS_SEGMENT_BYTES);
-        Box::new(match self.settings.config.segment_bytes.or(default) {
-            Some(bytes) => WalStorage::with_segments(dir, bytes),
-            None => WalStorage::new(dir),
-        })
+        let mut options = Options::default();
+        if M::Kind::IS_WITNESS {
+            options.segment_bytes = WITNESS_SEGMENT_BYTES;
+        }
+        if let Some(bytes) = self.settings.config.segment_bytes {
+            options.segment_bytes = bytes;
+        }
+        options.leaves_room = !M::Kind::IS_DURABLE && !M::Kind::IS_WITNESS;
+        Box::new(WalStorage::on(Arc::new(RealDisk), dir, options))
     }
 
     fn send(&mut self, address: &str, message: Box<Message>) {

@@ -63,15 +63,6 @@ impl WalStorage {
         Self::on(Arc::new(RealDisk), dir, Options::default())
     }
 
-    /// Creates a storage with this segment size.
-    pub fn with_segments(dir: impl Into<PathBuf>, segment_bytes: u64) -> Self {
-        let options = Options {
-            segment_bytes,
-            ..Options::default()
-        };
-        Self::on(Arc::new(RealDisk), dir, options)
-    }
-
     /// Creates a storage on the given disk, with custom options.
     pub fn on(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, options: Options) -> Self {
         Self {

@@ -3,10 +3,11 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use littleraft::internal::WalStorage;
+use littleraft::raw::{Kind, RawStateMachine};
 use littleraft_wal::{Disk, DiskFile, DiskLock, Options, RealDisk};
 
 #[derive(Clone)]
@@ -15,6 +16,8 @@ pub struct SmallDisk {
     capacity: Arc<AtomicU64>,
     /// A file that cannot be opened.
     pub unreadable: Option<PathBuf>,
+    /// No snapshot file is created while this is locked.
+    pub snapshot_gate: Arc<Mutex<()>>,
 }
 
 impl SmallDisk {
@@ -23,11 +26,17 @@ impl SmallDisk {
             dir,
             capacity: Arc::new(capacity.into()),
             unreadable: None,
+            snapshot_gate: Arc::default(),
         }
     }
 
-    pub fn storage(&self) -> WalStorage {
-        WalStorage::on(Arc::new(self.clone()), &self.dir, Options::default())
+    /// Returns the storage that the builder would create for `M`.
+    pub fn storage<M: RawStateMachine>(&self) -> WalStorage {
+        let options = Options {
+            leaves_room: !M::Kind::IS_DURABLE,
+            ..Options::default()
+        };
+        WalStorage::on(Arc::new(self.clone()), &self.dir, options)
     }
 
     /// Takes all free space, as another application would.
@@ -65,6 +74,9 @@ impl Disk for SmallDisk {
         Ok(self.limit(RealDisk.open(path)?))
     }
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if path.starts_with(self.dir.join("snapshots")) {
+            drop(self.snapshot_gate.lock());
+        }
         Ok(self.limit(RealDisk.create(path)?))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -1,8 +1,10 @@
 //! Disks that are small, full or partly unreadable.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use littleraft::error::{StartError, StorageError};
+use littleraft::error::{StartError, StorageError, Unavailable};
+use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +33,7 @@ fn value() -> String {
 }
 
 fn start_values(hosts: &Hosts, disk: &SmallDisk) -> Replica<Values> {
-    let builder = hosts.initial(1, 1).storage(disk.storage());
+    let builder = hosts.initial(1, 1).storage(disk.storage::<Values>());
     hosts.track(builder.start(Values::default).unwrap())
 }
 
@@ -42,7 +44,7 @@ fn put(replica: &Replica<Values>, key: u64) {
 }
 
 fn journal_on(hosts: &Hosts, disk: &SmallDisk) -> Builder<Journal> {
-    hosts.initial(1, 1).storage(disk.storage())
+    hosts.initial(1, 1).storage(disk.storage::<Journal>())
 }
 
 fn with_two_snapshots(hosts: &Hosts) -> (Replica<Journal>, SmallDisk) {
@@ -72,11 +74,27 @@ fn state_of_constant_size_never_fills_the_disk() {
 }
 
 #[test]
+fn writes_during_a_slow_snapshot_leave_room_for_it() {
+    let hosts = Hosts::new();
+    let disk = SmallDisk::new(hosts.data(1), 32 * MIB);
+    let replica = start_values(&hosts, &disk);
+    let stall = disk.snapshot_gate.lock();
+    let options = ProposeOptions::new().timeout(Duration::from_secs(1));
+    let mut keys = (0..16).cycle();
+    until("the log is full", || {
+        let result = outcome(replica.propose_with((keys.next()?, value()), options));
+        (result.err()? == Unavailable::DiskFull.into()).then_some(())
+    });
+    drop(stall);
+    keys.take(32).for_each(|key| put(&replica, key));
+}
+
+#[test]
 fn write_that_finds_the_disk_full_frees_space() {
     let hosts = Hosts::new();
-    let disk = SmallDisk::new(hosts.data(1), 60 * MIB);
+    let disk = SmallDisk::new(hosts.data(1), 100 * MIB);
     let replica = start_values(&hosts, &disk);
-    (0..32).for_each(|_| put(&replica, 0));
+    (0..40).for_each(|_| put(&replica, 0));
     outcome(replica.take_snapshot()).unwrap();
     disk.fill();
     // The command exceeds the preallocated segments, so nothing is applied before it.
@@ -90,7 +108,7 @@ fn durable_state_is_synced_before_its_log_fills_the_disk() {
     let state = Disk::default();
     let start = || {
         let state = state.clone();
-        let builder = hosts.initial(1, 1).storage(disk.storage());
+        let builder = hosts.initial(1, 1).storage(disk.storage::<Counter>());
         hosts.track(
             builder
                 .start_any(move || Counter::buffered(&state))

@@ -26,6 +26,7 @@ pub(super) fn small() -> Options {
     Options {
         segment_bytes: 2 << 10,
         tail_bytes: 1 << 20,
+        leaves_room: false,
     }
 }
 

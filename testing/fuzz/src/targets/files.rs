@@ -18,6 +18,7 @@ const DIR: &str = "data";
 const OPTIONS: Options = Options {
     segment_bytes: 1 << 10,
     tail_bytes: 1 << 20,
+    leaves_room: false,
 };
 /// The size of the fields before a record's value. See `library/wal/FORMAT.md`.
 const RECORD_PREFIX: usize = 20;

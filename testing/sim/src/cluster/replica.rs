@@ -80,6 +80,7 @@ impl Setup {
         let options = Options {
             segment_bytes: self.segment_bytes,
             tail_bytes: self.tail_bytes,
+            leaves_room: false,
         };
         let storage = WalStorage::on(Arc::new(disk.clone()), LOG_DIR, options);
         Box::new(RecordingStorage {
