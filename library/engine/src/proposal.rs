@@ -43,7 +43,7 @@ impl ProposeOptions {
     /// Sets the timeout of this proposal, overriding `Config::timeout`.
     ///
     /// If the proposal times out before it could have reached any leader, the error is
-    /// [`NoLeader`](crate::error::Unavailable::NoLeader). Otherwise, the error is
+    /// [`Unavailable`](crate::error::ProposeError::Unavailable). Otherwise, the error is
     /// [`Unknown`](crate::error::ProposeError::Unknown).
     pub fn timeout(mut self, time: Duration) -> Self {
         self.timeout = Some(time);

@@ -22,9 +22,12 @@
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // The other two processes differ only in their ids.
+//! let mut config = littleraft::config::Config::default();
+//! config.token = "production".into();
 //! let replica = Replica::builder(1)
 //!     .members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")])
 //!     .data_dir("data")
+//!     .config(config)
 //!     .start(Counter::default)?;
 //! let total = replica.propose(1).wait()?; // or `.await`
 //! let value = replica.read(|counter| counter.0).wait()?; // linearizable

@@ -132,7 +132,7 @@ impl Tcp {
     /// [class](Message::class) that one thread sends to one address are delivered in order, unless
     /// the connection is replaced.
     ///
-    /// The address has the form `host:port`. A host name is resolved on every dial, and at least
+    /// The address has the form `host:port`. A host name is resolved on every dial, and about
     /// every 10 seconds after that.
     pub fn send(&self, address: &str, message: &Message) {
         let shared = &self.endpoint.shared;
@@ -170,7 +170,8 @@ impl Endpoint {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
-        if let Body::Join(_) = message.body {
+        // Only a forwarded request names a recipient.
+        if matches!(message.body, Body::Join(_)) && message.to.directory_id == 0 {
             link.is_joining.store(true, Ordering::Relaxed);
         }
         link.enter_term(message.term);

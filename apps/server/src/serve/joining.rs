@@ -43,8 +43,10 @@ pub(super) fn configure<M: RawStateMachine>(
     };
     let witnesses = all.filter(|member| member.is_witness);
     settings.witnesses = witnesses.map(|member| member.id).collect();
-    // `join` needs no token, so the default must not contradict the cluster's.
-    if join_at.is_none() || config.token != DEFAULT_TOKEN {
+    // `join` needs no token, so the default must not contradict the cluster's. It does count if
+    // the flags describe a new cluster, which must not run on another one's volumes.
+    let describes_cluster = !config.joins && config.initial_members.len() > 1;
+    if join_at.is_none() || describes_cluster || config.token != DEFAULT_TOKEN {
         settings.token.clone_from(&config.token);
     }
     let builder = builder.address(&config.peer_address).config(settings);

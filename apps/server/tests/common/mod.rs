@@ -231,8 +231,8 @@ impl Server {
     /// Starts a cluster in which each server has its own flags, waits for a leader, and disables
     /// further elections. Witnesses must be listed last.
     pub fn cluster(flags: &[&[&str]]) -> Vec<Self> {
-        let is_full = |flags: &&&[&str]| !flags.contains(&"--witness");
-        let full_count = flags.iter().take_while(is_full).count();
+        let first_witness = flags.iter().position(|flags| flags.contains(&"--witness"));
+        let full_count = first_witness.unwrap_or(flags.len());
         let mut long = Vec::from_iter(flags.iter().map(|flags| with_default(flags, LONG_ELECTION)));
         // One member needs a short timeout to start the first election. Its request timeout
         // therefore stays at 7 s.

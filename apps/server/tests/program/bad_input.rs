@@ -72,7 +72,6 @@ fn data_directory_overrides_initial_flags() {
     let own = kept.flag("--initial-cluster");
     let elsewhere = "http://127.0.0.1:9";
     let cases = [
-        ("--initial-cluster-token", "other".to_owned()),
         ("--initial-cluster-state", "existing".to_owned()),
         (
             "--initial-cluster",
@@ -82,6 +81,12 @@ fn data_directory_overrides_initial_flags() {
         ("--initial-cluster", "nonsense".to_owned()),
         ("--initial-advertise-peer-urls", elsewhere.to_owned()),
         ("--initial-witnesses", "nobody".to_owned()),
+        // Another token is only accepted at the recorded address.
+        (
+            "--initial-advertise-peer-urls",
+            kept.flag("--initial-advertise-peer-urls"),
+        ),
+        ("--initial-cluster-token", "other".to_owned()),
     ];
     for (flag, value) in cases {
         kept.0.set_flag(flag, &value);
@@ -90,7 +95,8 @@ fn data_directory_overrides_initial_flags() {
     }
     let (logged, data) = (kept.0.logged(), kept.data());
     let decides = format!("{} already contains the data of member ", data.display());
-    assert_eq!(logged.matches(&decides).count(), 7, "{logged}");
+    assert_eq!(logged.matches(&decides).count(), 8, "{logged}");
+    assert!(logged.contains("this replica runs alone"), "{logged}");
 }
 
 #[test]
@@ -100,6 +106,8 @@ fn newer_format_is_rejected_and_left_intact() {
     let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
     newer[8..12].copy_from_slice(&99_u32.to_le_bytes());
+    // Another version has another checksum.
+    newer[12] ^= 1;
     fs::write(&path, newer).expect("file should be writable");
     let ended = kept.refused_with(&[]);
     ended.with(

@@ -238,9 +238,9 @@ fn unrecoverable_directory_is_reported() {
     let files: [(&str, &[usize], i32, &str); 4] = [
         (
             "identity",
-            &[8],
+            &[8, 12],
             1,
-            "identity has format version 99, but this binary reads version 10",
+            "identity has format version 99, but this binary reads version 11",
         ),
         ("identity", &[20], 3, "identity is corrupt at byte 0"),
         // Corrupt both slots of the manifest, because one intact slot is enough to read it.

@@ -288,6 +288,37 @@ fn empty_member_takes_its_id_from_cluster_that_boots_later() {
 }
 
 #[test]
+fn reused_host_does_not_enter_its_former_cluster() {
+    let mut three = with_moved_member();
+    let host = &mut three[2];
+    host.kill();
+    fs::remove_dir_all(data(host)).expect("directory should exist");
+    let alone = format!("m2={}", peer_url(host));
+    host.set_flag("--initial-cluster", &alone);
+    restart_until_logged(host, "ignoring cluster");
+
+    detach_volume(host);
+    host.set_flag("--initial-cluster", &format!("{alone},new={}", free_url()));
+    host.set_flag("--initial-cluster-state", "existing");
+    restart_until_logged(host, "ignoring cluster");
+    assert!(!host.is_ready());
+}
+
+#[test]
+fn volume_does_not_start_in_a_cluster_with_the_default_token() {
+    let mut server = Server::ours_with(&["--initial-cluster-token", "production"]);
+    put(&server, "key");
+    server.kill();
+    let url = free_url();
+    let members = format!("{}={url},other={}", server.flag("--name"), free_url());
+    server.drop_flag("--initial-cluster-token");
+    server.set_flag("--initial-cluster", &members);
+    server.set_flag("--initial-advertise-peer-urls", &url);
+    restart_until_logged(&mut server, "a cluster with another token");
+    assert_eq!(exit_code(&mut server), Some(1));
+}
+
+#[test]
 fn member_with_another_token_takes_no_id() {
     let mut three = with_moved_member();
     let id = id_at(&three[0], &peer_url(&three[2])).expect("member should be listed");

@@ -33,7 +33,10 @@ use serde::{Deserialize, Serialize};
 ///     match replica.propose_with(1, ProposeOptions::new().request_id(request_id)).wait() {
 ///         Ok(committed) => break committed.response,
 ///         // The retry has the same key, so the command cannot be applied twice.
-///         Err(ProposeError::Unknown(_) | ProposeError::Unavailable(Unavailable::NoLeader)) => {}
+///         Err(ProposeError::Unknown(_)) => {}
+///         Err(ProposeError::Unavailable(cause)) if cause != Unavailable::Stopped => {
+///             std::thread::sleep(std::time::Duration::from_millis(100));
+///         }
 ///         Err(error) => return Err(error.into()),
 ///     }
 /// };
