@@ -290,6 +290,19 @@ fn sole_member_waits_two_ping_intervals_unless_it_is_local() {
 }
 
 #[test]
+fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
+    for is_repairing in [false, true] {
+        let mut sole = joiner(1, Data::Empty, |settings| settings.members = voters(1));
+        sole.remember(&membership(3), "members".into(), is_repairing);
+        assert!(matches!(
+            poll(&mut sole, 0),
+            Err(JoinError::FormerMembers(..))
+        ));
+        assert_eq!(!sole.outbox.is_empty(), is_repairing);
+    }
+}
+
+#[test]
 fn configured_cluster_id_blocks_a_bootstrap() {
     for mode in [Mode::Bootstrap, Mode::Idle] {
         let mut founder = joiner(1, Data::Empty, |settings| {
