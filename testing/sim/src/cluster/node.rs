@@ -210,7 +210,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if let Some(own) = members.iter_mut().find(|member| member.id.0 == id) {
             own.address.clone_from(&address);
         }
-        let join_at = setup.join_at.iter();
+        let join_at = setup.join_at.iter().filter(|_| setup.mode == Mode::Join);
         Settings {
             id: ReplicaId(id),
             address,
