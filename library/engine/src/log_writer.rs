@@ -95,8 +95,8 @@ impl LogWriter {
         }
     }
 
-    /// Persists the oldest writes that fit, and returns the number of the last one. A burst may only
-    /// fit once its first entries have been compacted.
+    /// Persists the oldest writes that fit, and returns the number of the last one. A burst may
+    /// only fit once its first entries have been compacted.
     fn append_prefix(&mut self) -> Result<Option<u64>, StorageError> {
         let mut count = self.unwritten.len() / 2;
         while count > 0 {
@@ -106,11 +106,8 @@ impl LogWriter {
                 Err(fatal) => return Err(fatal),
             }
         }
-        Ok(self
-            .unwritten
-            .drain(..count)
-            .next_back()
-            .map(|write| write.number))
+        let last = self.unwritten.drain(..count).next_back();
+        Ok(last.map(|write| write.number))
     }
 
     /// Runs the storage's periodic maintenance.

@@ -94,9 +94,9 @@ pub trait LogReader: Send + Sync + 'static {
     /// entries cannot be read.
     fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError>;
 
-    /// Returns the free space that the log may use in bytes, or `None` if it is unknown. At most half
-    /// of the free space is used to retain entries for followers. This method is called after each
-    /// batch of commands, so it must be fast.
+    /// Returns the free space that the log may use in bytes, or `None` if it is unknown. At most
+    /// half of the free space is used to retain entries for followers. This method is called after
+    /// each batch of commands, so it must be fast.
     fn free_bytes(&self) -> Option<u64> {
         None
     }

@@ -239,7 +239,7 @@ impl Shared {
     /// created smaller than these files and so cannot reuse them, and the state machine may need
     /// the space.
     fn release_recycled(&self, maintenance: &mut MaintenanceState) {
-        let free_bytes = || self.disk.free_bytes(&self.dir);
+        let free_bytes = || self.usable_bytes();
         if !maintenance.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
             for path in maintenance.recycled.drain(..) {
                 let _left_for_the_next_start = self.disk.remove(&path);

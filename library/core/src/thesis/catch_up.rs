@@ -49,7 +49,7 @@ pub(crate) fn advance_rounds(common: &Common, peers: &mut Peers) {
 }
 
 impl Progress {
-    /// Returns whether the follower is in contact, and has completed this round or the previous one.
+    /// Returns whether the follower is in contact, and has completed this or the previous round.
     pub(crate) fn is_caught_up(&self, common: &Common) -> bool {
         let required = self.catch_up.completed.unwrap_or(self.catch_up.target);
         self.match_index >= required && self.link.is_in_contact(common)

@@ -275,7 +275,7 @@ impl Joiner {
                 others(self.former.followed_members()),
                 others(&self.bootstrap.members),
             ];
-            // A cluster that blocks an import must not admit the founder, and replace its state.
+            // A cluster that blocks an import must not admit the founder and replace its state.
             let is_importing = self.settings.imports && self.is_founder();
             let contacts = self.contacts.iter().filter(|_| !is_importing);
             let learned = listed.into_iter().flatten().chain(contacts.cloned());

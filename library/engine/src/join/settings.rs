@@ -112,8 +112,8 @@ impl Settings {
             if let Some(own) = own.filter(|own| !is_same_address(&own.address, &self.address)) {
                 return Err(StartError::Config(format!(
                     "the data directory belongs to the member at {} of a cluster with another \
-                     token; if this is that member, configure its token; to copy a cluster, restore \
-                     a backup instead",
+                     token; if this is that member, configure its token; to copy a cluster, \
+                     restore a backup instead",
                     own.address
                 )));
             }
@@ -126,7 +126,7 @@ impl Settings {
         if stored.members.len() == 1 && stored.contains(id) && self.peers().next().is_some() {
             warnings.push(
                 "the settings name other members, but the data directory has a cluster of one, so \
-                 this replica runs alone; if that cluster was only a trial, move the directory aside",
+                 this replica runs alone; if that was only a trial, move the directory aside",
             );
         }
         Ok(warnings)

@@ -609,10 +609,7 @@ impl<M: RawStateMachine> Applier<M> {
         let (entries, bytes) = self.poll_durable();
         if entries >= self.config.snapshot_entries.min(UNSYNCED_MAX.0)
             || bytes >= self.config.snapshot_bytes.1.min(UNSYNCED_MAX.1)
-            || self
-                .reader
-                .free_bytes()
-                .is_some_and(|free| bytes as u64 > free / 2)
+            || bytes as u64 > self.reader.free_bytes().unwrap_or(u64::MAX) / 2
         {
             self.sync()?;
         }

@@ -114,7 +114,7 @@ impl Compaction {
         }
     }
 
-    /// Records that the snapshot at `index` is intact, and that there is no space for older entries.
+    /// Releases all entries up to the verified snapshot at `index`, because space is low.
     pub fn verified(&mut self, index: u64) {
         self.free = self.free.max(index);
     }

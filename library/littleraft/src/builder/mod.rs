@@ -210,8 +210,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// can share it. Another replica with existing data on disk stops with
     /// [`ExistingState`](crate::error::StartError::ExistingState).
     ///
-    /// The founder joins an existing cluster only through a host in its settings or its member file,
-    /// as after a disk loss. If other members of that cluster are running, they block the import.
+    /// The founder joins an existing cluster only through a host in its settings or its member
+    /// file, as after a disk loss. If other members of that cluster are running, they block the
+    /// import.
     pub fn import(mut self) -> Self {
         self.imports = true;
         self

@@ -269,10 +269,8 @@ impl<M: RawStateMachine> Node<M> {
         let identity = log.opened.identity;
         let membership = newest_membership(&log.opened.restored);
         self.settings.check_cluster(identity.cluster)?;
-        for warning in self
-            .settings
-            .check_membership(identity.member_id(), &membership)?
-        {
+        let id = identity.member_id();
+        for warning in self.settings.check_membership(id, &membership)? {
             self.status.observer.warn(warning.into());
         }
         let replica = match StartingReplica::restore(log, &mut machine) {

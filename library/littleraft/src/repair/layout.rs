@@ -49,11 +49,8 @@ impl Repairer {
 fn resolve(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_else(|_| path.into());
     let rebase = |base: &Path| {
-        Some(
-            fs::canonicalize(base)
-                .ok()?
-                .join(path.strip_prefix(base).ok()?),
-        )
+        let rest = path.strip_prefix(base).ok()?;
+        Some(fs::canonicalize(base).ok()?.join(rest))
     };
     path.ancestors().find_map(rebase).unwrap_or(path)
 }

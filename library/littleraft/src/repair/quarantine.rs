@@ -12,7 +12,7 @@ use super::member_file::RepairRecord;
 use super::{CORRUPT_DATA, MemberFile, RepairError, Repairer};
 use crate::storage::wal::open_failed;
 
-/// The start of the name of each directory in [`CORRUPT_DATA`], which the time of a repair follows.
+/// The name prefix of each repair's directory in [`CORRUPT_DATA`].
 const REPAIR_PREFIX: &str = "raft-repair-";
 /// The free space that the log needs in addition to a second copy of the data.
 const SPARE_BYTES: u64 = 64 << 20;
@@ -138,7 +138,10 @@ impl Repairer {
 
     /// Deletes one of these directories, except for any files that no repair has put there.
     pub(super) fn delete_old_data(&self, dir: &Path) -> io::Result<()> {
-        let names = self.disk.list(dir).unwrap_or_default();
+        let names = match self.disk.list(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            names => names?,
+        };
         let is_own = |name: &&String| name.starts_with(REPAIR_PREFIX);
         if !dir.ends_with(CORRUPT_DATA) || names.iter().all(|name| is_own(&name)) {
             return self.disk.remove_dir(dir);

@@ -1,4 +1,4 @@
-//! Under steady writes, a distant member always lacks the latest entries. It must still get its vote.
+//! Under steady writes, a distant member always lacks the latest entries, but must get its vote.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};

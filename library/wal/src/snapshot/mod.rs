@@ -161,8 +161,8 @@ impl SnapshotStore {
         let store = Self::existing(disk, dir, directory_id);
         for position in store.list()? {
             // Check older snapshots too, because a later call to `finish` could otherwise delete a
-            // snapshot that belongs to another data directory. Other errors are ignored here, because
-            // `newest` reports those that matter.
+            // snapshot that belongs to another data directory. Other errors are ignored here,
+            // because `newest` reports those that matter.
             if let Err(error @ SnapshotError::DirectoryMismatch { .. }) = store.read(position) {
                 return Err(error);
             }
