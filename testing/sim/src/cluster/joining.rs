@@ -38,7 +38,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
         }
         for id in self.members() {
-            if self.hosts[&id].is_joining() && self.has_obsolete_settings(id) {
+            let is_rejoining = self.hosts[&id].is_joining() && !self.joins.contains_key(&id);
+            if is_rejoining && self.has_obsolete_settings(id) {
                 self.log_event(format!("the operator restarts {id} as an idle replica"));
                 self.host(id).setup.mode = Mode::Idle;
                 self.kill(id);

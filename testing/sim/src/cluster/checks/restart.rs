@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use littleraft::raw::LogId;
-use littleraft::storage::Write;
+use littleraft::storage::{SnapshotMeta, Write};
 use littleraft_core::{Entry, Restored};
 
 use super::image::LogImage;
@@ -19,6 +19,8 @@ pub(super) struct ExpectedContent {
     pub(super) may_compact: bool,
     /// The writes of the append in progress.
     unfinished: Vec<Write>,
+    /// The snapshot metadata of all appends since the last startup, including failed ones.
+    bases: BTreeMap<LogId, SnapshotMeta>,
     /// All entries ever appended. Two entries at the same position are equal (Raft §5.3).
     entries: BTreeMap<LogId, Entry>,
     /// The log found at the last startup.
@@ -30,6 +32,9 @@ pub(super) struct ExpectedContent {
 impl ExpectedContent {
     pub(super) fn begin(&mut self, writes: &[Write]) {
         self.unfinished = writes.to_vec();
+        for base in writes.iter().filter_map(|write| write.base.as_deref()) {
+            self.bases.insert(base.position, base.clone());
+        }
         let entries = writes.iter().flat_map(|write| write.entries.iter());
         let entries = entries.map(|entry| (entry.position, entry.clone()));
         self.entries.extend(entries);
@@ -51,6 +56,7 @@ impl ExpectedContent {
         }
         self.is_known = true;
         self.found = found;
+        self.bases.clear();
         self.unfinished.clear();
     }
 
@@ -70,22 +76,12 @@ impl ExpectedContent {
         let mut log = log.clone();
         // On a full disk, the WAL stores a compaction ahead of the other writes, to make room.
         let base = found.base.position;
-        let is_pending = self
-            .unfinished
-            .iter()
-            .any(|write| write.base.as_deref() == Some(&found.base));
-        if is_pending && log.term_at(base.index) == Some(base.term) {
-            let mut compacted = log.clone();
-            compacted.begin_at(&found.base);
-            if compacted == *found {
-                return true;
-            }
-        }
+        let may_compact = self.may_compact || self.bases.get(&base) == Some(&found.base);
         let mut unfinished = self.unfinished.iter();
         let is_compacted = |log: &LogImage| {
             let mut compacted = log.clone();
             compacted.begin_at(&found.base);
-            self.may_compact && log.term_at(base.index) == Some(base.term) && compacted == *found
+            may_compact && log.term_at(base.index) == Some(base.term) && compacted == *found
         };
         while log != *found && !is_compacted(&log) {
             let Some(write) = unfinished.next() else {
