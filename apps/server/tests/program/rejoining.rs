@@ -310,7 +310,7 @@ fn volume_does_not_start_in_a_cluster_with_the_default_token() {
     put(&server, "key");
     server.kill();
     let url = free_url();
-    let members = format!("{}={url},other={}", server.flag("--name"), free_url());
+    let members = format!("default={url},other={}", free_url());
     server.drop_flag("--initial-cluster-token");
     server.set_flag("--initial-cluster", &members);
     server.set_flag("--initial-advertise-peer-urls", &url);
