@@ -69,11 +69,12 @@ impl<M: RawStateMachine> Engine<M> {
             let timeout = self.effective_timeout_nanos();
             let pings = self.addresses.begin_round(now.monotonic, timeout);
             let raft = &self.raft;
+            let address_hashes = address_hashes(members);
             let message = |(to, ping)| {
                 let ping = Ping {
                     is_caught_up: raft.is_caught_up(),
                     settings_hash: raft.membership().settings_hash,
-                    address_hashes: address_hashes(members),
+                    address_hashes: address_hashes.clone(),
                     sent: now.monotonic,
                     round_trip: self.health.links.ping_sent(now.monotonic, to),
                     latency: self.health.reported_latency,

@@ -77,10 +77,9 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
     ) -> Result<(Engine<M>, Workers<M>), StartError> {
         let settings = &self.settings;
         let (mut engine, mut applier) = (settings.engine, ApplierConfig::default());
-        let is_durable = M::Kind::last_persisted(&machine).is_some();
         settings
             .config
-            .configure(is_durable, &mut config, &mut engine, &mut applier);
+            .configure(M::Kind::IS_DURABLE, &mut config, &mut engine, &mut applier);
         (config.timing, config.seed, engine.random) = (settings.timing, random(), random() as u32);
         let max_message_bytes = self.cluster.max_message_bytes() / 2;
         config.max_message_bytes = config.max_message_bytes.min(max_message_bytes);

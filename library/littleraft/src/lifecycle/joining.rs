@@ -61,8 +61,7 @@ impl<M: RawStateMachine> Node<M> {
             Data::StateOnly(_) if !can_repair => return Err(StartError::StateWithoutLog),
             _ => {}
         }
-        self.state = State::Joining(Box::new((joiner, Local::Open(machine, log))));
-        Ok(Step::Continue)
+        Ok(self.become_joining(joiner, Local::Open(machine, log)))
     }
 
     /// Reads a corrupt directory, and begins to join with a new directory id.
@@ -90,7 +89,14 @@ impl<M: RawStateMachine> Node<M> {
             self.new_joiner(id, Data::Corrupt(file.identity.cluster), Some(file), host);
         joiner.delay(host.now().monotonic + backoff.as_nanos() as u64);
         self.status.engine_stopped(repair.corruption.stop_reason());
-        self.state = State::Joining(Box::new((joiner, Local::Corrupt(repair, old))));
+        self.become_joining(joiner, Local::Corrupt(repair, old))
+    }
+
+    fn become_joining(&mut self, joiner: Joiner, local: Local<M>) -> Step {
+        if let Err(error) = self.settings.check_cluster(joiner.cluster()) {
+            return Step::Failed(error);
+        }
+        self.state = State::Joining(Box::new((joiner, local)));
         Step::Continue
     }
 
@@ -126,7 +132,6 @@ impl<M: RawStateMachine> Node<M> {
         let (joiner, now) = (&mut joining.0, host.now().monotonic);
         joiner.expire_check(now);
         inputs.for_each(|input| self.handle(joiner, now, input));
-        self.settings.check_cluster(joiner.cluster())?;
         let outcome = joiner.poll(now);
         for (address, message) in joiner.outbox.drain(..) {
             host.send(&address, message);

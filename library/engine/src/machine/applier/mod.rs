@@ -1,7 +1,9 @@
 //! Applies committed entries to the state machine, in order and in batches. Applying entries does
 //! not block heartbeats.
 
-use std::io::{self, SeekFrom};
+mod snapshot_policy;
+
+use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -41,11 +43,6 @@ const UNSYNCED_MAX: (u64, usize) = (100_000, 256 << 20);
 const NOT_SYNCED: &str = "the state machine does not become durable, so the log keeps growing; \
                           implement `DurableStateMachine::sync`";
 
-/// The free space that the log needs for its next segments, in bytes.
-const LOG_RESERVE_BYTES: usize = 4 << 20;
-/// The minimum log growth before an early snapshot, in bytes. A smaller one would free no segment.
-const EARLY_BYTES_MIN: usize = 1 << 20;
-
 /// The owner of the state machine, and the only component that modifies it.
 pub struct Applier<M: RawStateMachine> {
     state: Replicated<M>,
@@ -73,7 +70,7 @@ pub struct Applier<M: RawStateMachine> {
     /// The size of that snapshot, in bytes.
     newest_bytes: usize,
     /// The index of the last snapshot that was read back in order to free disk space.
-    checked: u64,
+    last_read_back: u64,
     is_disk_full: bool,
     /// The index of the last snapshot installed into a durable state machine. The snapshot is
     /// removed once that index is durable.
@@ -216,7 +213,7 @@ impl<M: RawStateMachine> Applier<M> {
             newest,
             installed: 0,
             newest_bytes: 0,
-            checked: 0,
+            last_read_back: 0,
             is_disk_full: false,
             received,
             shared_applied: Arc::new(state.position().index.into()),
@@ -667,101 +664,6 @@ impl<M: RawStateMachine> Applier<M> {
                 ));
             }
         }
-    }
-
-    fn measure_newest(&mut self) {
-        let newest = self.newest.as_ref();
-        let stream = newest.and_then(|base| self.snapshots.open(base.position).ok());
-        let length = stream.and_then(|mut stream| stream.seek(SeekFrom::End(0)).ok());
-        self.newest_bytes = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
-    }
-
-    /// Takes a snapshot if one is due. If space is low, that happens early, and only the newest
-    /// snapshot is kept, because a replica without room for the next one can never compact its log.
-    fn limit_disk_usage(&mut self, done: &mut ApplyOutcome<M>) {
-        let free = done
-            .applied
-            .map_or_else(|| self.reader.free_bytes(), |batch| batch.free_bytes);
-        // The state may have grown as much as the log, which keeps growing during the snapshot.
-        let needed = self.newest_bytes + self.since_bytes + LOG_RESERVE_BYTES;
-        let is_low = self.is_disk_full || free.is_some_and(|free| free < needed as u64);
-        if let Some(index) = is_low.then(|| self.drop_older_snapshot()).flatten() {
-            done.applied.get_or_insert_with(|| self.progress()).verified = Some(index);
-        }
-        let is_worthwhile = self.since_bytes >= EARLY_BYTES_MIN.max(self.newest_bytes / 4);
-        // A full log cannot grow any further, so any snapshot is worth a try.
-        let is_urgent = self.is_disk_full && self.since_bytes > 0 && self.snapshot_error.is_none();
-        done.job = self.snapshot_if_due(is_low && is_worthwhile || is_urgent);
-    }
-
-    /// Reads the newest snapshot back, once. If it is intact, deletes the older one and returns the
-    /// index of the newest. Nothing is deleted in favor of a copy that has not been verified.
-    fn drop_older_snapshot(&mut self) -> Option<u64> {
-        let newest = self.newest.as_ref()?.position;
-        if std::mem::replace(&mut self.checked, newest.index) == newest.index {
-            return None;
-        }
-        let dropped = self.snapshots.open(newest).and_then(|mut stream| {
-            io::copy(&mut stream, &mut io::sink())?;
-            self.snapshots.remove_up_to(newest.index - 1)
-        });
-        if let Err(error) = &dropped {
-            self.warn(format!("cannot free disk space: {error}"));
-        }
-        dropped.is_ok().then_some(newest.index)
-    }
-
-    fn snapshot_if_due(&mut self, is_early: bool) -> Option<SnapshotJob<M::Snapshot>> {
-        self.answer_snapshot_requests();
-        let (least, greatest) = self.config.snapshot_bytes;
-        let due = is_early
-            || self.since_count >= self.config.snapshot_entries
-            || self.since_bytes >= self.newest_bytes.max(least).min(greatest)
-            || !self.snapshot_requests.is_empty();
-        if self.state.is_durable() || self.saving || !due {
-            return None;
-        }
-        self.take_snapshot()
-    }
-
-    fn take_snapshot(&mut self) -> Option<SnapshotJob<M::Snapshot>> {
-        (self.since_count, self.since_bytes) = (0, 0);
-        match self.snapshot() {
-            Ok(snapshot) => {
-                self.saving = true;
-                Some(SnapshotJob::Save(self.state.base(), snapshot))
-            }
-            Err(error) => {
-                let at = self.state.position();
-                self.warn(format!(
-                    "cannot take a snapshot at {at}, so the log keeps growing: {error}"
-                ));
-                self.reject_snapshots(error.to_string().into());
-                None
-            }
-        }
-    }
-}
-
-impl<M: RawStateMachine> Applier<M> {
-    /// Answers the snapshot requests that the newest snapshot satisfies.
-    fn answer_snapshot_requests(&mut self) {
-        let saved = self.newest.as_ref().map_or(0, |base| base.position.index);
-        let snapshot_requests = std::mem::take(&mut self.snapshot_requests).into_iter();
-        let (ready, open): (Vec<_>, _) = snapshot_requests.partition(|(index, _)| *index <= saved);
-        self.snapshot_requests = open;
-        ready
-            .into_iter()
-            .for_each(|(_, answer)| answer.send(Ok(saved)));
-    }
-
-    fn reject_snapshots(&mut self, cause: Arc<str>) {
-        for (_, answer) in std::mem::take(&mut self.snapshot_requests) {
-            answer.send(Err(ReadError::Failed(format!(
-                "cannot take a snapshot: {cause}"
-            ))));
-        }
-        self.snapshot_error = Some(cause);
     }
 }
 
