@@ -45,7 +45,19 @@ use serde::{Deserialize, Serialize};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+///
+/// A session can be neither cloned nor deserialized, because two copies would issue the same keys,
+/// and the cluster would drop new commands as retries. Share it in a `Mutex`, and register a new one
+/// after a restart. A stored [`RequestId`] of the old session can still be retried.
+///
+/// ```compile_fail,E0277
+/// let _ = <littleraft::request::Session as Clone>::clone;
+/// ```
+///
+/// ```compile_fail,E0277
+/// let _ = rmp_serde::from_slice::<littleraft::request::Session>(&[]);
+/// ```
+#[derive(Debug, PartialEq, Eq)]
 pub struct Session {
     id: u64,
     next: u64,
