@@ -16,7 +16,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 #[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Registry {
     services: BTreeMap<String, SocketAddr>,
     deadlines: BTreeMap<String, SystemTime>,

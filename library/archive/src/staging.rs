@@ -49,8 +49,7 @@ impl<'a> Staging<'a> {
         self.resume()?;
         if self.root.exists() {
             return Err(io::Error::other(format!(
-                "the restore into {} is incomplete; if it is no longer running, repeat it or move \
-                 the directory aside",
+                "the restore into {} is incomplete; if it is no longer running, repeat it",
                 self.data_dir.display()
             )));
         }

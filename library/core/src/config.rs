@@ -3,6 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
+use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::{Identity, MemberId};
@@ -47,6 +48,9 @@ pub struct Config {
     pub max_cache_bytes: usize,
     /// The maximum size of a batch of entries passed to the state machine, in bytes.
     pub max_apply_bytes: usize,
+    /// The opaque [initial state](crate::Entry::initial_state) that this replica stores in the log
+    /// if it becomes the cluster's first leader.
+    pub initial_state: Bytes,
 }
 
 impl Config {
@@ -66,6 +70,7 @@ impl Config {
             max_uncommitted_bytes: 64 << 20,
             max_cache_bytes: 32 << 20,
             max_apply_bytes: 4 << 20,
+            initial_state: Bytes::new(),
         }
     }
 

@@ -17,6 +17,8 @@ use crate::{Config, LogId, MemberId, Membership, Outputs, Raft, Role, SnapshotMe
 pub struct Follower {
     /// The follower's id.
     pub id: MemberId,
+    /// The follower's [process id](Config::process), according to its latest message.
+    pub process: Option<u64>,
     /// The highest index known to be replicated on the follower.
     pub match_index: u64,
     /// The time at which `match_index` last advanced or the follower reconnected, on the monotonic
@@ -151,6 +153,7 @@ impl Raft {
         let in_contact = all.filter(|(_, peer)| peer.link.is_in_contact(&self.common));
         in_contact.map(|(&id, peer)| Follower {
             id,
+            process: peer.acknowledged.process(),
             match_index: peer.match_index,
             progress_at: peer.link.progress_at(),
             needs_snapshot: peer.pipeline.needs_snapshot(&self.common),

@@ -147,7 +147,8 @@ impl fmt::Display for JoinRejection {
             Self::StillActive => "another process with this replica id still responds",
             Self::OtherCluster => {
                 "it belongs to another cluster than this replica's data; stop it if that cluster \
-                 was abandoned, and otherwise move this replica's data aside"
+                 was abandoned, and move this replica's data aside only if that cluster has the \
+                 data that you need"
             }
             Self::NoLeader | Self::Repairing => {
                 let state = match self {

@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Change, ChangeError, Codec, Entry, EntryKind, Member, MemberId, Membership, Replacement,
@@ -250,10 +252,23 @@ impl Entry {
     /// Returns the membership in this entry, or `None` if the entry is of another kind or its
     /// payload is invalid.
     pub fn membership(&self) -> Option<Membership> {
+        let (membership, _) = self.split_payload()?;
+        Some(membership).filter(Membership::is_plausible)
+    }
+
+    /// Returns the state to which the log's commands apply. It follows the membership in the first
+    /// entry, if the first leader [had one](crate::Config::initial_state).
+    pub fn initial_state(&self) -> Option<Bytes> {
+        let (_, state) = self.split_payload()?;
+        (!state.is_empty()).then_some(state)
+    }
+
+    fn split_payload(&self) -> Option<(Membership, Bytes)> {
         if self.kind != EntryKind::Membership {
             return None;
         }
-        let membership = Membership::from_bytes(self.payload.clone()).ok();
-        membership.filter(Membership::is_plausible)
+        let mut rest = self.payload.clone();
+        let membership = Codec::decode(&mut rest).ok()?;
+        (rest.is_empty() || self.position.index == 1).then_some((membership, rest))
     }
 }

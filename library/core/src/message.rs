@@ -22,7 +22,7 @@ use crate::{Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta
 /// A replica ignores messages for another cluster, replica or data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(context_bound = "AsRef<Bytes>")]
-#[cbor(tag(12))] // The format version, which changes only for an incompatible change.
+#[cbor(tag(13))] // The format version, which changes only for an incompatible change.
 pub struct Message {
     /// The cluster that both replicas belong to.
     #[n(0)]

@@ -127,7 +127,8 @@ pub enum EntryKind {
     /// A command for the state machine.
     #[n(1)]
     Command,
-    /// A [`Membership`], which takes effect at this entry (Raft §6).
+    /// A [`Membership`], which takes effect at this entry (Raft §6). The first entry may also contain
+    /// the [initial state](Entry::initial_state).
     #[n(2)]
     Membership,
     /// A client session operation. Sessions apply each command exactly once, even if it is retried

@@ -65,7 +65,7 @@ pub use machine::applier::{
     APPLY_SLICE, Applied, Applier, ApplierConfig, ApplyOutcome, ApplyWork, Batch, Export,
     SnapshotJob,
 };
-pub use machine::digests::{DigestCommand, DigestReport};
+pub use machine::digests::{DigestCommand, DigestMismatch, DigestReport};
 pub use machine::replicated::Replicated;
 pub use machine::retry::{Pause, is_disk_full};
 pub use outputs::EngineOutputs;

@@ -86,11 +86,13 @@ pub trait RawStateMachine: Sized + Send + 'static {
     ///
     /// # Errors
     /// If this method fails, the replica reports the error, keeps its log and continues to run.
+    /// Only a failure for the initial state of a new cluster prevents the start.
     /// If a snapshot for another replica fails with [`io::ErrorKind::InvalidData`], the replica
     /// repairs itself once the other members form a majority.
     fn snapshot(&self) -> io::Result<Self::Snapshot>;
 
     /// Replaces the state with the output of [`Snapshot::write_to`], possibly from another replica.
+    /// A state in memory is always restored before its first command, if only to the initial state.
     ///
     /// A durable state machine is [committed](DurableStateMachine::commit) next. It may store the
     /// new state before that, because the call is repeated if the process crashes in between.

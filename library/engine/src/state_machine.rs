@@ -1,6 +1,6 @@
 //! The typed state machine, and its implementation of the raw trait.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, Read};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -9,13 +9,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::context::Context;
-use crate::encoding::{Encoding, deserialize, serialize};
-use crate::raw::{self, InMemory, Snapshot};
-
-/// The nesting limit of a state.
-const STATE_DEPTH_MAX: usize = 256;
-/// The size of one write of an encoded state, which limits what the destination has to buffer.
-const CHUNK_BYTES: usize = 64 << 10;
+use crate::encoding::Encoding;
+use crate::encoding::snapshot::{self, SerdeSnapshot};
+use crate::error::INCOMPATIBLE_HINT;
+use crate::raw::{self, InMemory};
 
 /// The state to replicate, and the commands that change it (Raft §2).
 ///
@@ -46,6 +43,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// `Some(None)` or `Some(())` from `None`, so these values fail to encode. Encoding also fails if a
 /// value is nested more than 128 levels deep, or 256 levels for the state.
 ///
+/// A replica stops applying at a command or a snapshot with a field or variant that its types lack.
+/// Read the guide's section "Upgrade a state machine" before you change these types.
+///
 /// serde encodes a `Vec<u8>` one number at a time, which is about ten times slower than a `String`.
 /// Mark such a field with `#[serde(with = "serde_bytes")]`, or use `serde_bytes::ByteBuf`.
 ///
@@ -60,7 +60,7 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// Whether to verify that each snapshot can be decoded before the log is compacted.
     ///
     /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
-    /// holds a second copy of the state in memory, so consider disabling it if the state is large.
+    /// holds a decoded copy of the state in memory, in place of its encoding.
     const VERIFY_SNAPSHOTS: bool = true;
 
     /// Applies a committed command, and returns the response for the caller that proposed it.
@@ -116,9 +116,10 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
 
     /// Returns a hash of the state, which enables the detection of diverged replicas.
     ///
-    /// Replicas periodically compare their digests at the same index, and a replica whose digest
-    /// differs from that of the majority stops. No commands are applied while this method runs,
-    /// so maintain the hash incrementally if the state is large.
+    /// Replicas periodically compare their digests at the same index, and report a difference in
+    /// `Status::digest_mismatch`. They keep running unless `Config::stop_on_divergence` is set. No
+    /// commands are applied while this method runs, so maintain the hash incrementally if the state
+    /// is large.
     fn digest(&self) -> Option<u64> {
         None
     }
@@ -144,7 +145,8 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
         None
     }
 
-    /// Replaces the state with one that was decoded from a snapshot.
+    /// Replaces the state with one that was decoded from a snapshot, or with the cluster's initial
+    /// state. Every replica calls it before its first command.
     ///
     /// Override it to keep local fields that are marked `#[serde(skip)]`, such as channels.
     fn restore(&mut self, snapshot: Self) {
@@ -166,20 +168,17 @@ impl<M: StateMachine> raw::RawStateMachine for M {
     }
 
     fn snapshot(&self) -> io::Result<SerdeSnapshot<M>> {
-        Ok(SerdeSnapshot(match self.clone_for_snapshot() {
-            Some(state) => Form::Cloned(state),
-            None => {
-                let mut bytes = Vec::new();
-                serialize(self, &mut bytes, STATE_DEPTH_MAX)?;
-                Form::Encoded(bytes)
-            }
-        }))
+        match self.clone_for_snapshot() {
+            Some(copy) => Ok(SerdeSnapshot::from_copy(copy, M::VERIFY_SNAPSHOTS)),
+            None => SerdeSnapshot::encode(self, M::VERIFY_SNAPSHOTS),
+        }
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let state = deserialize(BufReader::new(snapshot), STATE_DEPTH_MAX).map_err(|error| {
-            let hint = "fields that a newer version adds need `#[serde(default)]`";
-            io::Error::other(format!("cannot decode the snapshot: {error} ({hint})"))
+        let state = snapshot::decode(snapshot).map_err(|error| {
+            io::Error::other(format!(
+                "cannot decode the snapshot: {error}; {INCOMPATIBLE_HINT}"
+            ))
         })?;
         StateMachine::restore(self, state);
         Ok(())
@@ -199,74 +198,5 @@ impl<M: StateMachine> raw::RawStateMachine for M {
 
     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         StateMachine::handle_query(self, query)
-    }
-}
-
-/// The snapshot of a [`StateMachine`].
-#[derive(Debug)]
-pub struct SerdeSnapshot<M>(Form<M>);
-
-#[derive(Debug)]
-enum Form<M> {
-    Encoded(Vec<u8>),
-    Cloned(M),
-}
-
-impl<M: StateMachine> Snapshot for SerdeSnapshot<M> {
-    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        match &self.0 {
-            Form::Cloned(state) if !M::VERIFY_SNAPSHOTS => encode(state, out),
-            Form::Cloned(state) => {
-                let mut bytes = Vec::new();
-                encode(state, WhileWritable(&mut bytes, out))?;
-                // Drop the clone before the verification creates another copy.
-                self.0 = Form::Encoded(bytes);
-                self.write_to(out)
-            }
-            Form::Encoded(bytes) => {
-                for chunk in bytes.chunks(CHUNK_BYTES) {
-                    out.write_all(chunk)?;
-                }
-                if M::VERIFY_SNAPSHOTS {
-                    verify::<M>(WhileWritable(&bytes[..], out))?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-fn encode(state: &impl Serialize, out: impl Write) -> io::Result<()> {
-    let mut out = BufWriter::new(out);
-    serialize(state, &mut out, STATE_DEPTH_MAX)?;
-    out.flush()
-}
-
-/// Checks that a snapshot can be decoded, because the log is compacted once it is saved. If the
-/// check fails, no checksum is written and the snapshot is discarded.
-fn verify<M: StateMachine>(input: impl Read) -> io::Result<()> {
-    let decoded = deserialize::<M>(BufReader::new(input), STATE_DEPTH_MAX);
-    decoded.map(drop).map_err(|error| {
-        io::Error::other(format!("the serialized state cannot be decoded: {error}"))
-    })
-}
-
-/// A reader or writer that fails as soon as the snapshot's destination fails, so that a stopping
-/// replica can cancel work in memory.
-struct WhileWritable<'a, T>(T, &'a mut dyn Write);
-
-impl<T: Read> Read for WhileWritable<'_, T> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.1.write(&[]).and_then(|_| self.0.read(buffer))
-    }
-}
-
-impl<T: Write> Write for WhileWritable<'_, T> {
-    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.1.write(&[]).and_then(|_| self.0.write(data))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
     }
 }

@@ -51,10 +51,9 @@ pub struct Config {
     /// A repair requires the other members to form a majority. Until they do, the replica keeps its
     /// data and [waits](crate::status::Repair::waiting) indefinitely. A replica that only fails to
     /// read old data for another member keeps serving until then. A replica whose state has
-    /// diverged is not repaired, and stops.
+    /// diverged is not repaired.
     ///
-    /// Without self-healing, corruption stops the replica. It then also keeps no member file, and
-    /// does not record that its state has diverged or that its cluster is a duplicate.
+    /// Without self-healing, corruption stops the replica. It then also keeps no member file.
     pub self_healing: bool,
     /// The maximum number of repairs within 24 hours, after which corruption stops the replica.
     /// Defaults to 3. Repeated repairs are delayed by up to a minute.
@@ -68,6 +67,9 @@ pub struct Config {
     /// The log growth that triggers a snapshot, in bytes. The threshold is the size of the last
     /// snapshot, clamped to this range. Defaults to 16 MiB to 1 GiB. Durable state machines ignore
     /// it. If disk space is low, snapshots are taken earlier.
+    ///
+    /// Each replica lowers this threshold and the next one by up to a quarter, depending on its id,
+    /// so that the replicas take their snapshots at different times.
     pub snapshot_bytes: RangeInclusive<usize>,
     /// The number of entries that triggers a snapshot, regardless of their size. Defaults to no
     /// limit. Durable state machines ignore it.
@@ -102,6 +104,14 @@ pub struct Config {
     /// How often replicas compare their [digests](crate::StateMachine::digest) while the state
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
     pub digest_interval: Duration,
+    /// Whether the replica stops with [`Diverged`](crate::error::StopReason::Diverged) if a majority
+    /// has another digest. With the built-in storage, it then also refuses to start again.
+    ///
+    /// Defaults to `false`, in which case a diverged replica only
+    /// [reports the mismatch](crate::status::Status::digest_mismatch), and still serves requests
+    /// and sends snapshots. Enable it only if all your releases compute the same digest for the
+    /// same state, which a derived `Hash` does not.
+    pub stop_on_divergence: bool,
 
     /// The maximum duration of a read lease. Setting it enables lease reads, which the leader
     /// serves without a round of heartbeats (Raft thesis §6.4.1). Defaults to `None`. Use the same
@@ -134,6 +144,7 @@ impl Default for Config {
             cache_bytes: 32 << 20,
             segment_bytes: None,
             digest_interval: engine.digest_interval,
+            stop_on_divergence: applier.stop_on_divergence,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
         }
@@ -162,6 +173,7 @@ impl Config {
             engine.tail_entries = self.retained_entries.unwrap_or(u64::MAX);
             engine.tail_bytes = self.retained_bytes.unwrap_or(u64::MAX);
         }
+        applier.stop_on_divergence = self.stop_on_divergence;
         applier.snapshot_bytes = self.snapshot_bytes.clone().into_inner();
         applier.snapshot_entries = self.snapshot_entries;
         if is_durable {

@@ -2,7 +2,7 @@
 //! may change in any release.
 
 pub use crate::clock::now;
-pub use crate::lifecycle::{Host, Node, Step};
+pub use crate::lifecycle::{Host, Node, Step, StopMarker};
 pub use crate::random::random;
 pub use crate::repair::{MemberFile, MemberFileWriter, RepairError, Repairer};
 pub use crate::status::shared::SharedStatus;

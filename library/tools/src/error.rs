@@ -14,7 +14,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum RecoverError {
     /// The directory contains no replica data.
-    #[error("{} contains no replica data; specify the data directory of a replica that has been a member, or import a state without a log into a new cluster", dir.display())]
+    #[error("{} contains no replica data; specify the data directory of a replica that has log entries, or import a state without a log into a new cluster", dir.display())]
     NoReplica {
         /// The directory that was searched.
         dir: PathBuf,

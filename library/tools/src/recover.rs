@@ -163,7 +163,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// # Errors
 ///
 /// Fails without changing anything if the directory contains no replica, or if the replica is
-/// running, has a corrupt log, is not a member, or is already the only voter.
+/// running, has an empty or corrupt log, is not a member, or is already the only voter.
 pub fn recover_cluster(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
@@ -209,6 +209,10 @@ pub fn recover_cluster_in(
     let own = found.own()?;
     if found.is_alone() {
         return found.confirm(own);
+    }
+    if found.survivor.last.index == 0 {
+        // The replica has not even received the initial state.
+        return Err(RecoverError::NoReplica { dir: dir.into() });
     }
     found.check_machine(recovery)?;
     found.rewrite(own, recovery)

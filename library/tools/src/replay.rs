@@ -2,7 +2,7 @@
 
 use std::io::{self, Cursor, Read};
 
-use littleraft_core::{Entry, EntryKind, LogId, SnapshotMeta};
+use littleraft_core::{Entry, LogId, SnapshotMeta};
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::{ApplierConfig, Replicated, Sessions, read_with};
 
@@ -78,16 +78,7 @@ impl<M: RawStateMachine> Replay<M> {
             let text = format!("the entry at {next} does not follow the entry at {at}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        let applied = match entry.kind {
-            // Ignore digests, because a later version of the state machine may compute them
-            // differently and must still be able to replay old entries.
-            EntryKind::Digest => self.state.apply(&Entry {
-                kind: EntryKind::Noop,
-                ..entry.clone()
-            }),
-            _ => self.state.apply(entry),
-        };
-        applied.map(drop).map_err(io::Error::other)
+        self.state.apply(entry).map(drop).map_err(io::Error::other)
     }
 
     /// Calls [`commit`](littleraft::raw::DurableStateMachine::commit) on a durable state machine.

@@ -59,4 +59,4 @@ pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore,
 pub use wal::{Appended, Options, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.
-pub(crate) const FORMAT_VERSION: u32 = 11;
+pub(crate) const FORMAT_VERSION: u32 = 12;

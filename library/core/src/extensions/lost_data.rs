@@ -147,6 +147,10 @@ impl Acknowledged {
         previous.is_some_and(|previous| previous != process)
     }
 
+    pub(crate) fn process(&self) -> Option<u64> {
+        self.process
+    }
+
     pub(crate) fn index(&self) -> Option<u64> {
         self.index
     }

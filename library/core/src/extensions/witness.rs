@@ -71,6 +71,12 @@ pub(crate) fn rejects(common: &Common, proposal: &Proposal) -> bool {
     common.config.witness && proposal.kind != EntryKind::Membership
 }
 
+/// Returns whether this replica is a witness with an empty log. It must not be elected, because the
+/// first entry contains the leader's initial state.
+pub(crate) fn lacks_initial_state(common: &Common) -> bool {
+    common.config.witness && common.log.last().index == 0
+}
+
 /// Returns whether this replica is a witness that has discarded entries after `last`, and therefore
 /// cannot bring a replica whose log ends there up to date.
 pub(crate) fn has_discarded_after(common: &Common, last: LogId) -> bool {

@@ -68,7 +68,9 @@ impl Raft {
     /// Returns whether an election may follow a successful pre-vote. A replica that has lost
     /// entries after acknowledging them rejects its own log, like that of any other candidate.
     pub(crate) fn may_start_election(&self) -> bool {
-        self.may_campaign() && self.is_up_to_date(self.common.log.last())
+        self.may_campaign()
+            && self.is_up_to_date(self.common.log.last())
+            && !witness::lacks_initial_state(&self.common)
     }
 
     /// Rejects a vote request without adopting its term if this replica supports a leader, and

@@ -523,7 +523,7 @@ fn message_encoding_is_stable() {
         }),
     };
     let expected = [
-        "cc86",         // version, six fields
+        "cd86",         // version, six fields
         "09",           // cluster
         "820218f0",     // from
         "820318f1",     // to
@@ -623,8 +623,8 @@ fn p58_errors_name_the_unknown_value() {
     let mut message = Any(6).message().to_bytes().to_vec();
     message[0] += 1;
     let error = Message::from_bytes(message.into()).unwrap_err().to_string();
-    assert!(error.starts_with("unexpected tag 13"), "{error}");
-    assert!(error.contains("expected tag 12"), "{error}");
+    assert!(error.starts_with("unexpected tag 14"), "{error}");
+    assert!(error.contains("expected tag 13"), "{error}");
 }
 
 /// `minicbor` reads an unknown variant of an optional enum as `None`, which would remove the member.

@@ -1,6 +1,9 @@
 //! The conversion of commands, responses and states to bytes.
 
 mod check;
+mod chunks;
+pub(crate) mod snapshot;
+mod strict;
 
 use std::io::{self, Read, Write};
 
@@ -44,7 +47,8 @@ impl Encoding<Bytes> {
 }
 
 impl<T: Serialize + DeserializeOwned> Encoding<T> {
-    /// MessagePack with field names, as used by [`StateMachine`](crate::StateMachine).
+    /// MessagePack with field names, as used by [`StateMachine`](crate::StateMachine). A value
+    /// with an unknown field fails to decode.
     pub const MESSAGE_PACK: Self = Self {
         encode: |value| {
             let mut bytes = Vec::new();
@@ -61,17 +65,19 @@ impl<T: Serialize + DeserializeOwned> Encoding<T> {
 /// Writes MessagePack in human-readable mode. Serde buffers tagged, untagged and flattened values,
 /// and always decodes the buffer in that mode, so the compact form of a type such as `SocketAddr`
 /// would not round-trip.
-pub(crate) fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Result<()> {
+fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Result<()> {
     check::check(value, depth).map_err(io::Error::other)?;
     let serializer = rmp_serde::Serializer::new(out).with_struct_map();
     let written = value.serialize(&mut serializer.with_human_readable());
     written.map_err(io::Error::other)
 }
 
-pub(crate) fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
+/// Decodes a value, and fails if `T` would ignore one of its fields, because this replica would then
+/// compute another state than the replicas that know the field.
+fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
     let mut deserializer = rmp_serde::Deserializer::new(input).with_human_readable();
     deserializer.set_max_depth(depth + 1);
-    T::deserialize(&mut deserializer).map_err(io::Error::other)
+    strict::deserialize(&mut deserializer).map_err(io::Error::other)
 }
 
 /// Checks the nesting depth of encoded data, which may come from a peer. The decoder's own depth

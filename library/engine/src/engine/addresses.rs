@@ -207,7 +207,7 @@ impl<M: RawStateMachine> Engine<M> {
         (ours != theirs).then(|| {
             format!(
                 "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; check the \
-                 addresses; a replica can only join another cluster with an empty data directory"
+                 addresses, and find out which cluster has your data before you stop the other"
             )
         })
     }

@@ -72,7 +72,7 @@ impl<M: RawStateMachine> Engine<M> {
         if is_due(timers.digest_at, now) {
             timers.digest_at = Some(after(now, self.config.digest_interval));
             if mem::take(&mut timers.has_member_back) || self.applied.is_comparison_due {
-                self.propose_internal(now, EntryKind::Digest, DigestCommand::Take.to_bytes());
+                self.propose_digest_comparison(now);
             }
         }
         let next_deadline = self.applied.next_deadline;
@@ -85,6 +85,19 @@ impl<M: RawStateMachine> Engine<M> {
             self.propose_internal(now, EntryKind::Wake, Bytes::new());
         }
         self.leader_timers = Some(timers);
+    }
+
+    fn propose_digest_comparison(&mut self, now: Now) {
+        let followers = self
+            .raft
+            .followers()
+            .filter_map(|follower| follower.process);
+        let processes = followers.chain([self.raft.config().process]).collect();
+        self.propose_internal(
+            now,
+            EntryKind::Digest,
+            DigestCommand::Take(processes).to_bytes(),
+        );
     }
 
     /// Schedules a digest comparison, because a member that reconnects may have been restored from

@@ -68,9 +68,9 @@ impl<M: RawStateMachine> Engine<M> {
         })
     }
 
-    /// Enables periodic comparison of state digests.
+    /// Enables periodic comparison of state digests, unless the configuration disables it.
     pub(crate) fn compare_digests(&mut self) {
-        self.has_digests = true;
+        self.has_digests = self.config.digest_interval != Duration::MAX;
     }
 
     /// Keeps the member file up to date, and stops for a repair if old data is corrupt.

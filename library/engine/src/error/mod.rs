@@ -22,6 +22,16 @@ const CORRUPTION_HINT: &str = "if the other members form a majority, self-healin
     member; otherwise keep all data directories, and run `recover` on a healthy member or restore \
     a backup";
 
+/// The hint for data that the other members could replace. It states that condition, because all
+/// replicas may report the same error, and would bootstrap an empty cluster without their data.
+pub(crate) const REJOIN_HINT: &str = "only if the other members form a majority that accepts \
+    writes, move this replica's data directory and state aside, and restart it";
+
+/// The hint for a command or a snapshot that another version of the application has written.
+pub(crate) const INCOMPATIBLE_HINT: &str = "the data is intact, so restart this replica with a \
+    binary that can decode it; a new field needs `#[serde(default, skip_serializing_if = ...)]`, \
+    and an existing field or variant must keep its name and type, even if it is retired";
+
 /// A peer's rejection of this replica or of its connection.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("replica {by} rejected this replica: {reason}")]
@@ -276,8 +286,8 @@ pub enum StopReason {
     Removed,
     /// The replica's id now belongs to another data directory.
     #[error(
-        "another data directory has replaced this one in the cluster; stop using this directory, \
-         or move it aside to make this host the member again"
+        "another data directory has replaced this one in the cluster; use the newer directory if \
+         it still exists; otherwise, {REJOIN_HINT}"
     )]
     Replaced,
     /// The leader is missing entries that this replica has committed. Because this replica may have
@@ -286,8 +296,8 @@ pub enum StopReason {
         "the other replicas have lost committed entries: their log differs at {at}, most likely \
          because one of them was restored from an older copy of its data directory; this replica \
          may have the only complete copy of the data, so keep its directory, stop the others, and \
-         recover the cluster from it; if this replica was itself restored from an older copy, \
-         move its directory aside instead"
+         recover the cluster from it; if this replica was itself restored from an older copy, then \
+         {REJOIN_HINT}"
     )]
     ClusterLostEntries {
         /// The position at which the leader's log differs.
@@ -328,10 +338,9 @@ pub enum StopReason {
     /// automatically, because that would hide a bug in `apply`.
     #[error(
         "the state diverged from the majority at index {index}; possible causes: a \
-         non-deterministic state machine, an incomplete snapshot, binaries that apply a command \
-         differently, members restored from different points in time, or faulty memory; to wipe \
-         this replica, move its data directory and its state aside, keep them for analysis, and \
-         restart it"
+         non-deterministic state machine, an incomplete snapshot, binaries that apply a command or \
+         compute the digest differently, members restored from different points in time, or faulty \
+         memory; {REJOIN_HINT}"
     )]
     Diverged {
         /// The index at which the states were compared.

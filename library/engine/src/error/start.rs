@@ -7,7 +7,7 @@ use std::{fmt, io};
 use littleraft_core::{ConfigError, ReplicaId};
 use thiserror::Error;
 
-use super::{CORRUPTION_HINT, JoinRejection, StopReason, StorageError};
+use super::{CORRUPTION_HINT, JoinRejection, REJOIN_HINT, StopReason, StorageError};
 
 /// An error returned when a replica fails to start.
 ///
@@ -38,20 +38,22 @@ pub enum StartError {
     /// The state has lost its log, and cannot be replaced from another member.
     #[error(
         "the state machine has data but no log, so it is a copy or the remains of a lost disk; \
-         import it into a new cluster (`Builder::import`), or move it aside to join an existing one"
+         {REJOIN_HINT}; if no member has a log, import the newest state into a new cluster \
+         (`Builder::import`)"
     )]
     StateWithoutLog,
     /// The state of a durable state machine belongs to a different cluster than this replica.
     #[error(
         "the state machine's files belong to a different cluster; restore the log that belongs to \
-         them, or move the whole data directory aside and restart"
+         them; otherwise, {REJOIN_HINT}"
     )]
     ForeignState,
     /// A durable state machine contains data that the cluster's log does not account for.
     #[error(
         "the state machine contains data from outside the cluster; to import it, call \
-         `Builder::import` on the initial member with the lowest id, while no member belongs to \
-         a cluster; otherwise, start this replica with an empty state"
+         `Builder::import` on the initial member with the lowest id, while no member belongs to a \
+         cluster; start this replica with an empty state only if another member imports the data, \
+         or the cluster already has it"
     )]
     ExistingState,
     /// The storage cannot be opened or used, or what it has stored is inconsistent.

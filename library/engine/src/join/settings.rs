@@ -30,6 +30,8 @@ pub struct Settings {
     pub cluster: Option<u64>,
     /// Whether the founder's existing state becomes the initial state of the cluster.
     pub imports: bool,
+    /// The size limit of an initial state that is not imported, in bytes.
+    pub max_initial_state_bytes: usize,
     /// The application's condition for bootstrapping a new cluster.
     pub check: Option<BootstrapCheck>,
     /// How long a request without a timeout of its own waits for the replica to join.

@@ -1,12 +1,15 @@
 //! Detects diverged replicas by comparing state digests at the same index. This catches
-//! non-deterministic state machines and faulty memory. A replica stops if its digest differs from
-//! that of the majority.
+//! non-deterministic state machines and faulty memory.
 //!
-//! The leader periodically proposes [`Take`](DigestCommand::Take). Each replica that applies this
-//! entry reports its digest through the log, so that all replicas evaluate the same reports. A
+//! The leader periodically proposes [`Take`](DigestCommand::Take). Each process that this entry
+//! names reports its digest through the log, so that all replicas evaluate the same reports. A
 //! missing report does not count as agreement.
+//!
+//! A process that started later is never named, so it skips the old comparisons in the log. Their
+//! reports may come from binaries with another digest function.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,11 +17,11 @@ use littleraft_core::{Membership, ReplicaId};
 use minicbor::{Decode, Encode};
 
 /// The payload of an entry of kind [`EntryKind::Digest`](littleraft_core::EntryKind::Digest).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum DigestCommand {
-    /// Compute a digest of the state at this entry.
+    /// Requests the digest of the state at this entry from the processes with these ids.
     #[n(0)]
-    Take,
+    Take(#[n(0)] Vec<u64>),
     /// The digest that a replica computed.
     #[n(1)]
     Report(#[n(0)] ReplicaId, #[n(1)] DigestReport),
@@ -33,6 +36,35 @@ pub struct DigestReport {
     /// The digest.
     #[n(1)]
     pub digest: u64,
+}
+
+/// A comparison in which another replica had a different digest of the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct DigestMismatch {
+    /// The index at which the states were compared.
+    pub index: u64,
+    /// A replica whose digest differed from this replica's.
+    pub peer: ReplicaId,
+    /// Whether a majority of the voters had that digest, so that this replica is the one that has
+    /// diverged.
+    pub is_outvoted: bool,
+}
+
+impl fmt::Display for DigestMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { index, peer, .. } = self;
+        let majority = if self.is_outvoted {
+            " and the majority"
+        } else {
+            ""
+        };
+        write!(
+            f,
+            "the state digest at index {index} differs from that of replica {peer}{majority}; \
+             unless an upgrade is changing the digest function, the states have diverged"
+        )
+    }
 }
 
 /// The maximum number of digest comparisons while the state is unchanged. A comparison is repeated
@@ -50,6 +82,7 @@ pub struct Digests {
     /// The digests that all replicas have reported for that index.
     reported: BTreeMap<ReplicaId, u64>,
     last_matching_digest: Arc<AtomicU64>,
+    pub(super) last_mismatch: Option<DigestMismatch>,
 }
 
 impl Digests {
@@ -103,14 +136,23 @@ impl Digests {
                 self.attempts_left = 0;
             }
         }
-        if ours.digest != theirs.digest {
-            tracing::error!(
-                %by, index = ours.index,
-                "state digest differs from another replica's: the state machine is not \
-                 deterministic, or one of the hosts has faulty memory"
-            );
+        if ours.digest == theirs.digest {
+            return false;
         }
-        ours.digest != theirs.digest && is_majority(theirs.digest)
+        let is_outvoted = is_majority(theirs.digest);
+        // A third digest must not hide that a majority has agreed in this comparison.
+        if is_outvoted
+            || self
+                .last_mismatch
+                .is_none_or(|last| last.index != ours.index)
+        {
+            self.last_mismatch = Some(DigestMismatch {
+                index: ours.index,
+                peer: by,
+                is_outvoted,
+            });
+        }
+        is_outvoted
     }
 }
 
@@ -144,6 +186,16 @@ mod tests {
         digests.take(report(9, 1));
         assert!(!digests.has_diverged(ReplicaId(2), report(9, 2), &three));
         assert!(digests.has_diverged(ReplicaId(3), report(9, 2), &three));
+    }
+
+    #[test]
+    fn third_digest_does_not_hide_the_majority() {
+        let mut digests = Digests::default();
+        digests.take(report(7, 1));
+        for (by, digest) in [(2, 8), (3, 8), (4, 8), (5, 9)] {
+            digests.has_diverged(ReplicaId(by), report(7, digest), &voters(5));
+        }
+        assert!(digests.last_mismatch.unwrap().is_outvoted);
     }
 
     #[test]
@@ -203,7 +255,7 @@ mod tests {
     #[test]
     fn digest_command_round_trips() {
         for command in [
-            DigestCommand::Take,
+            DigestCommand::Take(vec![1, 2]),
             DigestCommand::Report(ReplicaId(3), report(4, 5)),
         ] {
             assert_eq!(DigestCommand::from_bytes(command.to_bytes()), Ok(command));

@@ -10,8 +10,8 @@ use littleraft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, Sna
 
 use crate::callback::read_only;
 use crate::context::{Context, to_unix_nanos};
-use crate::error::{ProposeError, StopReason, StorageError};
-use crate::machine::digests::{DigestCommand, DigestReport, Digests};
+use crate::error::{INCOMPATIBLE_HINT, ProposeError, REJOIN_HINT, StopReason, StorageError};
+use crate::machine::digests::{DigestCommand, DigestMismatch, DigestReport, Digests};
 use crate::machine::retry::{Retry, is_disk_full, is_not_corruption, is_transient};
 use crate::raw::{Kind, RawStateMachine};
 use crate::requests::outcome::{Outcome, ProposalResult};
@@ -28,6 +28,9 @@ pub struct Replicated<M> {
     sessions: Sessions,
     max_sessions: usize,
     digests: Digests,
+    /// The id of this process, if it takes part in digest comparisons.
+    process: Option<u64>,
+    stop_on_divergence: bool,
     /// A digest that has not been reported yet.
     digest_report: Option<DigestReport>,
     is_durable: bool,
@@ -54,11 +57,24 @@ impl<M: RawStateMachine> Replicated<M> {
             sessions,
             max_sessions,
             digests: Digests::default(),
+            process: None,
+            stop_on_divergence: false,
             digest_report: None,
             has_uncommitted: false,
             applying: None,
             retry: Retry::default(),
         }
+    }
+
+    /// Takes part in the digest comparisons that name `process`.
+    pub fn compare_digests(&mut self, process: u64, stop_on_divergence: bool) {
+        self.process = Some(process);
+        self.stop_on_divergence = stop_on_divergence;
+    }
+
+    /// Returns the last comparison in which another replica had a different digest.
+    pub fn digest_mismatch(&self) -> Option<DigestMismatch> {
+        self.digests.last_mismatch
     }
 
     /// Returns a shared handle to the last index at which this replica's digest matched the digests
@@ -225,11 +241,7 @@ impl<M: RawStateMachine> Replicated<M> {
         );
         if crc32c::crc32c(&entry.payload) != entry.checksum {
             return Err(StopReason::Storage(
-                format!(
-                    "the command at {new} does not match its checksum; replace this replica's \
-                     data with a copy from its peers"
-                )
-                .into(),
+                format!("the command at {new} does not match its checksum; {REJOIN_HINT}").into(),
             ));
         }
         // `digest` and `next_deadline` may read only committed data, and their results must not
@@ -247,6 +259,7 @@ impl<M: RawStateMachine> Replicated<M> {
             EntryKind::Membership => {
                 let membership = entry.membership();
                 self.at.membership = membership.ok_or_else(|| unreadable("membership", new))?;
+                self.restore_initial_state(entry)?;
                 None
             }
             EntryKind::Session => Some(self.apply_session(entry)?),
@@ -263,6 +276,14 @@ impl<M: RawStateMachine> Replicated<M> {
                 response.map(|response| Ok(Outcome::Response(response)))
             }
         })
+    }
+
+    /// Replaces whatever this binary's factory has returned. A durable state machine starts empty.
+    fn restore_initial_state(&mut self, entry: &LogEntry) -> Result<(), StopReason> {
+        if let Some(state) = entry.initial_state().filter(|_| !self.is_durable) {
+            stream::restore(&mut self.machine, io::Cursor::new(state)).map_err(machine_failed)?;
+        }
+        Ok(())
     }
 
     fn wake(&mut self, entry: &LogEntry) {
@@ -303,8 +324,9 @@ impl<M: RawStateMachine> Replicated<M> {
         let index = entry.position.index;
         let command = DigestCommand::from_bytes(entry.payload.clone());
         match command.map_err(|_| unreadable("digest", entry.position))? {
-            DigestCommand::Take => {
-                let digest = || self.machine.digest().filter(|_| !self.is_replaying());
+            DigestCommand::Take(processes) => {
+                let is_named = self.process.is_some_and(|own| processes.contains(&own));
+                let digest = || is_named.then(|| self.machine.digest())?;
                 let digest = read_only("digest", digest).ok().flatten();
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
@@ -315,7 +337,7 @@ impl<M: RawStateMachine> Replicated<M> {
             }
             DigestCommand::Report(by, report) => {
                 let voters = &self.at.membership;
-                if self.digests.has_diverged(by, report, voters) {
+                if self.digests.has_diverged(by, report, voters) && self.stop_on_divergence {
                     Err(StopReason::Diverged {
                         index: report.index,
                     })
@@ -385,10 +407,8 @@ impl<M: RawStateMachine> Replicated<M> {
 /// Returns the error for a command that cannot be decoded. The proposing replica was able to decode
 /// the command, so this replica must be running a different binary.
 fn undecodable(index: u64, error: io::Error) -> io::Error {
-    let message = format!(
-        "cannot decode the command in entry {index}: {error}; upgrade this replica to a binary \
-         that supports the command"
-    );
+    let message =
+        format!("cannot decode the command in entry {index}: {error}; {INCOMPATIBLE_HINT}");
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
 

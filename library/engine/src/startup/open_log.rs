@@ -2,12 +2,14 @@
 
 use std::io;
 
+use bytes::Bytes;
 use littleraft_core::{Codec, Identity, LogId, Membership, SnapshotMeta, Write};
 
 use super::reconcile::reset_log;
 use super::validate;
+use crate::callback::read_only;
 use crate::error::{StartError, StopReason};
-use crate::raw::{Kind, RawStateMachine};
+use crate::raw::{Kind, RawStateMachine, Snapshot};
 use crate::session::table::{Sessions, library_state};
 use crate::snapshots::stream::{self, FullSnapshot};
 use crate::storage::{self, Opened, Storage};
@@ -77,6 +79,40 @@ impl OpenLog {
         Ok(self.storage.set_identity(identity)?)
     }
 
+    /// Encodes a new state in memory for the first entry of the log. Returns no bytes for any other
+    /// kind of state machine, or if the cluster is known to have entries.
+    ///
+    /// Any initial member may append that entry, so a new cluster survives the loss of its founder.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the state cannot be encoded, or exceeds `max_bytes`.
+    pub fn initial_state<M: RawStateMachine>(
+        &self,
+        machine: &M,
+        max_bytes: usize,
+    ) -> Result<Bytes, StartError> {
+        let log = &self.opened.restored;
+        let has_entries = log.last > 0 || log.hard_state.lost_up_to.is_some();
+        if has_entries || M::Kind::IS_WITNESS || M::Kind::last_persisted(machine).is_some() {
+            return Ok(Bytes::new());
+        }
+        let mut bytes = Vec::new();
+        first_snapshot(machine)
+            .and_then(|mut snapshot| snapshot.write_to(&mut bytes))
+            .map_err(|error| {
+                StartError::Config(format!("cannot store the initial state: {error}"))
+            })?;
+        if bytes.len() > max_bytes {
+            return Err(StartError::Config(format!(
+                "the initial state is too large for the log ({} bytes, limit: {max_bytes}); use \
+                 `Builder::import`, or start with a smaller state",
+                bytes.len()
+            )));
+        }
+        Ok(bytes.into())
+    }
+
     /// Makes the state of `machine` the initial state of the cluster with this first membership.
     /// The log starts at a synthetic snapshot index, so every other member receives a snapshot.
     ///
@@ -113,9 +149,11 @@ impl OpenLog {
         if persisted.is_some() {
             commit(machine, &base).map_err(failed)?;
         } else {
-            let sessions = Sessions::default().to_bytes();
-            let view = machine.snapshot().map_err(failed)?;
-            storage::save(&*files, &base, &mut FullSnapshot { sessions, view })?;
+            storage::save(
+                &*files,
+                &base,
+                &mut first_snapshot(machine).map_err(failed)?,
+            )?;
             self.opened.snapshots.push(base.clone());
         }
         files.remove_up_to(previous)?;
@@ -123,6 +161,13 @@ impl OpenLog {
             .append(&[reset_log(&mut self.opened.restored, &base)])?;
         Ok(())
     }
+}
+
+fn first_snapshot<M: RawStateMachine>(machine: &M) -> io::Result<FullSnapshot<M::Snapshot>> {
+    Ok(FullSnapshot {
+        sessions: Sessions::default().to_bytes(),
+        view: read_only("snapshot", || machine.snapshot())??,
+    })
 }
 
 fn commit<M: RawStateMachine>(machine: &mut M, base: &SnapshotMeta) -> io::Result<()> {

@@ -99,8 +99,16 @@ impl StartingReplica {
             engine.compare_digests();
         }
         let (reader, snapshots) = (self.storage.reader(), self.snapshots);
-        let state = Replicated::new(machine, at, sessions, applier.max_sessions);
-        let applier = Applier::new(state, applier, reader.clone(), snapshots.clone(), newest);
+        let mut state = Replicated::new(machine, at, sessions, applier.max_sessions);
+        state.compare_digests(engine.raft().config().process, applier.stop_on_divergence);
+        let applier = Applier::new(
+            self.opened.identity.replica,
+            state,
+            applier,
+            reader.clone(),
+            snapshots.clone(),
+            newest,
+        );
         engine.health.is_encoding = applier.is_encoding.clone();
         let workers = Workers {
             files: FileWorker::new(reader, snapshots.clone()),

@@ -82,8 +82,7 @@ pub(crate) fn check(opened: &Opened) -> Result<(), StartError> {
     ];
     match rules.into_iter().find(|(_, holds, _)| !holds) {
         Some((part, _, problem)) => Err(StartError::Storage(StorageError::fatal(format!(
-            "the storage is inconsistent: `{part}` {problem}; fix `Storage::open`, or replace this \
-             replica if its data is corrupt"
+            "the storage is inconsistent: `{part}` {problem}; fix `Storage::open`"
         )))),
         None => Ok(()),
     }

@@ -32,7 +32,10 @@ impl StateMachine for Sum {
 }
 
 fn start(count: usize, interval: Duration) -> (Cluster<Sum>, usize, usize) {
-    Cluster::start_with(count, |it| it.engine.digest_interval = interval)
+    Cluster::start_with(count, |settings| {
+        settings.engine.digest_interval = interval;
+        settings.applier.stop_on_divergence = true;
+    })
 }
 
 fn flip_a_bit(cluster: &Cluster<Sum>, node: usize) {
@@ -125,4 +128,13 @@ fn idle_cluster_writes_nothing() {
     let before = entries_and_appends(&cluster);
     cluster.pass(200 * INTERVAL);
     assert_eq!(entries_and_appends(&cluster), before);
+}
+
+#[test]
+fn maximum_interval_disables_all_comparisons() {
+    let (mut cluster, leader, follower) = start(3, Duration::MAX);
+    cluster.transfer(leader, Some(follower)).unwrap();
+    cluster.pass(5 * ELECTION);
+    let matching = cluster.nodes[leader].applier.last_matching_digest();
+    assert_eq!(matching.load(Ordering::SeqCst), 0);
 }

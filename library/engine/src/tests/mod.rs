@@ -144,7 +144,14 @@ fn applier(membership: Membership, storage: &MemoryStorage) -> Applier<Nothing> 
         ..ApplierConfig::default()
     };
     let (reader, snapshots) = (storage.reader(), storage.snapshots());
-    Applier::new(replicated(membership), limits, reader, snapshots, None)
+    Applier::new(
+        1.into(),
+        replicated(membership),
+        limits,
+        reader,
+        snapshots,
+        None,
+    )
 }
 
 /// A leader without a majority cannot learn the outcome of its entries.

@@ -137,3 +137,24 @@ fn new_member_holds_commands_until_it_has_caught_up() {
     cluster.heal();
     assert_eq!(cluster.wait(first), Ok(count + 1));
 }
+
+#[test]
+fn replicas_take_snapshots_at_different_indices() {
+    for (entries, bytes) in [(100, usize::MAX), (u64::MAX, 5_000)] {
+        let (mut cluster, leader, _) = <Cluster>::start_with(3, |settings| {
+            settings.applier.snapshot_entries = entries;
+            settings.applier.snapshot_bytes = (bytes, bytes);
+        });
+        for _ in 0..230 {
+            cluster.propose(leader, "x").unwrap();
+        }
+        let events = cluster.nodes.iter().flat_map(|node| &node.events);
+        let mut indices = Vec::from_iter(events.filter_map(|event| match event {
+            Event::SnapshotTaken(position) => Some(position.index),
+            _ => None,
+        }));
+        indices.sort();
+        assert_eq!(indices.len(), 6);
+        assert!(indices.is_sorted_by(|a, b| a + 3 < *b), "{indices:?}");
+    }
+}

@@ -56,8 +56,9 @@ impl<M: RawStateMachine> Driver<M> {
             .start(inbox)
             .map_err(|error| StartError::io("cannot start the transport", error))?;
         let node = Node::new(
-            settings.node_settings(),
+            settings.node_settings(max_message_bytes),
             settings.plan_repairs(),
+            settings.stop_marker(),
             runtime.status.clone(),
         );
         let host = RealHost {

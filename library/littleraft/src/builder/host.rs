@@ -13,7 +13,7 @@ use littleraft_wal::{Options, RealDisk};
 
 use super::Builder;
 use crate::clock;
-use crate::lifecycle::Host;
+use crate::lifecycle::{Host, StopMarker};
 use crate::random::random;
 use crate::repair::MemberFileWriter;
 use crate::runtime::{Background, Runtime};
@@ -111,7 +111,14 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
 }
 
 impl<M: RawStateMachine> Builder<M> {
-    pub(super) fn node_settings(&self) -> Settings {
+    pub(super) fn stop_marker(&self) -> Option<StopMarker> {
+        (!self.has_custom_storage).then(|| StopMarker {
+            disk: Arc::new(RealDisk),
+            dir: self.chosen_data_dir(),
+        })
+    }
+
+    pub(super) fn node_settings(&self, max_message_bytes: usize) -> Settings {
         Settings {
             id: self.id,
             address: self.own_address(),
@@ -121,6 +128,8 @@ impl<M: RawStateMachine> Builder<M> {
             join_at: self.join_at.clone(),
             cluster: self.config.cluster_id,
             imports: self.imports,
+            // The state shares one entry with the first membership.
+            max_initial_state_bytes: max_message_bytes / 2,
             check: self.bootstrap_check.clone(),
             timeout: self.config.timeout,
         }

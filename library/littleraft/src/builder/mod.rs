@@ -331,9 +331,11 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Starts the replica with an in-memory state machine.
     ///
-    /// `factory` returns the initial state, which must be the same on all replicas. The library
-    /// then restores the latest snapshot and replays the log. It calls `factory` again after a
-    /// repair.
+    /// `factory` returns a new state, at each start and after a repair. The first leader of a new
+    /// cluster stores its own as the [initial state](crate::guide::state_machine#the-initial-state),
+    /// which must fit into half a message. Every replica then
+    /// [restores](crate::StateMachine::restore) that state or its latest snapshot, and replays the
+    /// log.
     ///
     /// This method never waits for a peer. A replica that needs its peers to bootstrap or join
     /// continues in the background, and [`Replica::started`] returns the outcome.

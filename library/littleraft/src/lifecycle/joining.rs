@@ -246,6 +246,9 @@ impl<M: RawStateMachine> Node<M> {
             first.cluster = host.random();
             if self.settings.imports {
                 log.import(&mut machine, &first)?;
+            } else {
+                // Fail before the cluster exists, while an import is still possible.
+                log.initial_state(&machine, self.settings.max_initial_state_bytes)?;
             }
         }
         let admission = Admission {

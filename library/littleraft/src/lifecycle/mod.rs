@@ -15,6 +15,7 @@
 //! `joining.rs` contains the steps without a cluster.
 
 mod joining;
+mod stop_marker;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +34,7 @@ use littleraft_engine::{
 };
 
 use self::joining::{Local, PendingRepair};
+pub use self::stop_marker::StopMarker;
 use crate::repair::{MemberFile, MemberFileWriter, RepairError, Repairer};
 use crate::status::shared::SharedStatus;
 use crate::storage::staging::staged;
@@ -72,6 +74,8 @@ pub struct Node<M: RawStateMachine> {
     status: Arc<SharedStatus>,
     settings: Settings,
     repairer: Option<Repairer>,
+    /// Set if the replica uses the built-in storage.
+    stop_marker: Option<StopMarker>,
     requests: Requests<M>,
     /// Whether each remedy was tried since an engine last started, so that a persistent error
     /// cannot cause an endless loop.
@@ -115,12 +119,18 @@ pub enum Step {
 
 impl<M: RawStateMachine> Node<M> {
     /// Returns a node that has not opened anything yet. Without `repairer`, corruption stops it.
-    pub fn new(settings: Settings, repairer: Option<Repairer>, status: Arc<SharedStatus>) -> Self {
+    pub fn new(
+        settings: Settings,
+        repairer: Option<Repairer>,
+        stop_marker: Option<StopMarker>,
+        status: Arc<SharedStatus>,
+    ) -> Self {
         Self {
             state: State::Opening(None, None),
             status,
             settings,
             repairer,
+            stop_marker,
             requests: Requests::default(),
             has_tried_repair: false,
             has_tried_locally: false,
@@ -181,6 +191,9 @@ impl<M: RawStateMachine> Node<M> {
     /// Stops the engine, completes its requests, and begins a repair if the reason is corruption.
     pub fn stop_engine(&mut self, reason: StopReason) {
         self.status.engine_stopped(reason);
+        if let Some(marker) = &self.stop_marker {
+            marker.record(&self.stop_reason());
+        }
         let state = mem::replace(&mut self.state, State::Stopped);
         if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.repairer.is_some())
         {
@@ -227,9 +240,9 @@ impl<M: RawStateMachine> Node<M> {
         admission: Option<Admission>,
         host: &mut impl Host<M>,
     ) -> Result<Step, StartError> {
-        self.repairer
-            .iter()
-            .try_for_each(Repairer::check_directory)?;
+        // Detect an unmounted volume before the state machine creates its files.
+        self.member_file()?;
+        self.stop_marker.iter().try_for_each(StopMarker::check)?;
         let machine = machine.map_or_else(|| host.create_machine(), Ok);
         let machine = machine.map_err(|error| match error {
             StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),
@@ -273,6 +286,7 @@ impl<M: RawStateMachine> Node<M> {
         for warning in self.settings.check_membership(id, &membership)? {
             self.status.observer.warn(warning.into());
         }
+        let initial_state = log.initial_state(&machine, self.settings.max_initial_state_bytes)?;
         let replica = match StartingReplica::restore(log, &mut machine) {
             Err(StartError::Storage(StorageError::Corrupt(text)))
                 if self.repair_log(&machine, &text) =>
@@ -282,7 +296,12 @@ impl<M: RawStateMachine> Node<M> {
             }
             restored => restored?,
         };
-        let started = self.start_engine(replica, machine, file, host);
+        let config = Config {
+            witness: M::Kind::IS_WITNESS,
+            initial_state,
+            ..Config::new(&identity, host.random())
+        };
+        let started = self.start_engine(replica, machine, config, file, host);
         Ok(started.map_or_else(Step::Failed, |()| Step::Started))
     }
 
@@ -290,14 +309,11 @@ impl<M: RawStateMachine> Node<M> {
         &mut self,
         replica: StartingReplica,
         machine: M,
+        config: Config,
         file: Option<MemberFile>,
         host: &mut impl Host<M>,
     ) -> Result<(), StartError> {
         let (settings, status, identity) = (&self.settings, &self.status, *replica.identity());
-        let config = Config {
-            witness: M::Kind::IS_WITNESS,
-            ..Config::new(&identity, host.random())
-        };
         let (mut engine, mut workers) = host.create_engine(replica, machine, config)?;
         engine.configure_addresses(host.now(), &settings.address, &settings.members);
         workers.files.snapshots = staged(workers.snapshots.clone(), workers.applier.machine());

@@ -80,6 +80,7 @@ fn settings(id: u64) -> Settings {
         join_at: Vec::new(),
         cluster: None,
         imports: false,
+        max_initial_state_bytes: usize::MAX,
         check: None,
         timeout: Duration::from_secs(5),
     }
@@ -258,7 +259,7 @@ fn run(values: &mut Values) -> Option<State> {
     let observer = Observer::new(settings.id, Vec::new());
     let status = SharedStatus::new(settings.id, Timing::default(), observer, false);
     let (mut node, mut host) = (
-        Node::new(settings, None, status.into()),
+        Node::new(settings, None, None, status.into()),
         TestHost::default(),
     );
     let mut inputs: Vec<EngineInput<Nothing>> = Vec::new();

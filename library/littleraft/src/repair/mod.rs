@@ -16,11 +16,9 @@ mod member_file;
 mod quarantine;
 mod writer;
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use littleraft_engine::error::{StartError, StopReason};
 use littleraft_wal::{Disk, RealDisk};
 
 pub use self::error::RepairError;
@@ -29,10 +27,6 @@ pub use self::writer::MemberFileWriter;
 
 /// The subdirectory of the data directory that holds the old data until a repair completes.
 const CORRUPT_DATA: &str = "corrupt";
-/// A file in the data directory, which records a member of the cluster that this one duplicates.
-const DUPLICATE: &str = "duplicate";
-/// A file in the data directory, which records the index at which the state has diverged.
-const DIVERGED: &str = "diverged";
 
 /// The paths and settings for repairing a member.
 #[derive(Clone)]
@@ -64,36 +58,5 @@ impl Repairer {
             state: None,
             repairs_per_day: u32::MAX,
         }
-    }
-
-    /// Checks that an engine may start. Call this before the state machine creates its files.
-    ///
-    /// # Errors
-    /// Fails if the volume is not mounted, or if the state was found to have diverged or to
-    /// belong to a duplicate cluster. Such a state must not be served to clients or sent to others.
-    pub fn check_directory(&self) -> Result<(), StartError> {
-        self.member_file()?;
-        if let Some((index, marker)) = self.read_marker(DIVERGED) {
-            let reason = StopReason::Diverged { index };
-            return Err(StartError::Blocked { reason, marker });
-        }
-        let Some((peer, marker)) = self.read_marker(DUPLICATE) else {
-            return Ok(());
-        };
-        let reason = StopReason::ClusterConflict { peer: peer.into() };
-        Err(StartError::Blocked { reason, marker })
-    }
-
-    /// Returns the number in a marker file, which is only used in messages, and the file's path.
-    fn read_marker(&self, name: &str) -> Option<(u64, PathBuf)> {
-        let path = self.dir.join(name);
-        self.disk.device(&path)?;
-        let text = self.disk.read_file(&path, 20).unwrap_or_default();
-        Some((String::from_utf8_lossy(&text).parse().unwrap_or(0), path))
-    }
-
-    fn write_marker(&self, name: &str, number: u64) -> io::Result<()> {
-        let path = self.dir.join(name);
-        self.disk.replace_file(&path, number.to_string().as_bytes())
     }
 }

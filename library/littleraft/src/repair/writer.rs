@@ -7,8 +7,8 @@ use littleraft_core::{Identity, Membership};
 use littleraft_engine::error::StopReason;
 use littleraft_engine::event::{Event, Repair};
 
+use super::Repairer;
 use super::member_file::{MemberFile, RepairRecord};
-use super::{DIVERGED, DUPLICATE, Repairer};
 use crate::status::shared::SharedStatus;
 
 /// The writer of a running member's member file.
@@ -35,7 +35,7 @@ impl MemberFileWriter {
         }
     }
 
-    /// Records the membership and the stop reason of a replica. Returns `false` if a write has
+    /// Records the membership or the removal of a replica. Returns `false` if a write has
     /// failed, and must be repeated. `now` is the time since the Unix epoch.
     pub fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
         let own = status.get();
@@ -46,7 +46,10 @@ impl MemberFileWriter {
             status.set_repair(self.last_repair());
             self.written = (!self.has_failed).then_some(members);
         }
-        own.stopped.iter().for_each(|reason| self.stopped(reason));
+        // A removed member may bootstrap a new cluster afterward.
+        if own.stopped == Some(StopReason::Removed) {
+            self.repairer.remove_outer_copy();
+        }
         !self.has_failed
     }
 
@@ -71,20 +74,6 @@ impl MemberFileWriter {
             events.extend(warnings.into_iter().map(Event::Warning));
         }
         events
-    }
-
-    /// Records why the member has stopped. A removed member may bootstrap a new cluster afterward,
-    /// and neither a diverged state nor a duplicate cluster may start again.
-    fn stopped(&self, reason: &StopReason) {
-        let written = match reason {
-            StopReason::Removed => return self.repairer.remove_outer_copy(),
-            StopReason::Diverged { index } => self.repairer.write_marker(DIVERGED, *index),
-            StopReason::ClusterConflict { peer } => self.repairer.write_marker(DUPLICATE, peer.0),
-            _ => return,
-        };
-        if let Err(error) = written {
-            tracing::warn!(%error, "cannot record that this member must not start again");
-        }
     }
 
     fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {

@@ -123,6 +123,7 @@ fn apply_all<M: RawStateMachine>(
     works: &mut VecDeque<ApplyWork<M>>,
 ) -> Result<(), StopReason> {
     let mut snapshot_error = None;
+    let mut reported_mismatch = None;
     while let Some(taken) = runtime.apply.take(Duration::MAX) {
         works.extend(taken);
         let mut read_budget = runtime.settings.timeout / READ_SHARE;
@@ -134,7 +135,13 @@ fn apply_all<M: RawStateMachine>(
                 continue;
             }
             let slice_end = started_at + APPLY_SLICE;
-            let mut done = applier.run_until(work, &mut || coarse_uptime() >= slice_end)?;
+            let result = applier.run_until(work, &mut || coarse_uptime() >= slice_end);
+            let mismatch = applier.digest_mismatch();
+            if let Some(new) = mismatch.filter(|_| mismatch != reported_mismatch) {
+                reported_mismatch = mismatch;
+                runtime.status.report_digest_mismatch(new);
+            }
+            let mut done = result?;
             if is_read {
                 read_budget = read_budget.saturating_sub(coarse_uptime() - started_at);
             }

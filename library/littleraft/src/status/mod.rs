@@ -8,6 +8,7 @@ mod types;
 pub use littleraft_core::{
     Campaign, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,
 };
+pub use littleraft_engine::DigestMismatch;
 pub use littleraft_engine::event::{Event, Repair};
 
 pub use self::types::{ApplyError, Follower, Status};

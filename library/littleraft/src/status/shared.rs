@@ -12,7 +12,7 @@ use littleraft_engine::error::{JoinError, JoinRejection, Rejected, StopReason, U
 use littleraft_engine::event::{Event, Observer, Repair};
 use littleraft_engine::pending::{Pending, Responder};
 use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, Corruption, Engine};
+use littleraft_engine::{Applier, Corruption, DigestMismatch, Engine};
 
 use super::connections::Connections;
 use super::latency::LatencyTracker;
@@ -95,6 +95,7 @@ impl SharedStatus {
             inner.status = Status {
                 cluster_id: config.cluster,
                 revision: inner.status.revision,
+                digest_mismatch: inner.status.digest_mismatch,
                 repair,
                 ..Status::new(config.id.replica, config.timing)
             };
@@ -163,6 +164,12 @@ impl SharedStatus {
     /// Publishes why the last snapshot has failed, if it has.
     pub fn set_snapshot_error(&self, error: Option<Arc<str>>) {
         self.set(|status| &mut status.snapshot_error, error);
+    }
+
+    /// Logs and publishes a digest mismatch.
+    pub(crate) fn report_digest_mismatch(&self, mismatch: DigestMismatch) {
+        self.observer.warn(mismatch.to_string());
+        self.set(|status| &mut status.digest_mismatch, Some(mismatch));
     }
 
     fn set<T: PartialEq>(&self, field: fn(&mut Status) -> &mut T, value: T) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use littleraft_core::{Member, Membership, ReplicaId, State, Timing};
+use littleraft_engine::DigestMismatch;
 use littleraft_engine::error::{JoinError, Rejected, StopReason};
 use littleraft_engine::event::Repair;
 use serde::{Serialize, Serializer};
@@ -47,6 +48,9 @@ pub struct Status {
     /// The last index at which the state machine's digest matched
     /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
+    /// The last comparison since startup in which another replica had a different digest. It remains
+    /// set after the digests agree again, because wrong results may have been served in between.
+    pub digest_mismatch: Option<DigestMismatch>,
     /// The members of the cluster. Until the replica has one, the members that it expects.
     #[serde(serialize_with = "as_list")]
     pub members: Arc<[Member]>,
@@ -178,6 +182,7 @@ impl Status {
             applied: 0,
             applied_term: 0,
             last_matching_digest: 0,
+            digest_mismatch: None,
             members: Arc::default(),
             members_version: 0,
             timing,

@@ -14,7 +14,7 @@ use std::io::{self, Read, Write as _};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::str::{self, FromStr};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
@@ -94,9 +94,8 @@ pub struct Journal {
     pub stuck: Arc<AtomicBool>,
     /// Whether a `stuck` command has started.
     pub is_stuck: Arc<AtomicBool>,
+    /// The number of restored snapshots, not counting the empty initial state.
     pub restored: u64,
-    /// The number of snapshots taken.
-    pub taken: AtomicUsize,
     pub mended: bool,
 }
 
@@ -130,7 +129,6 @@ impl RawStateMachine for Journal {
     }
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        self.taken.fetch_add(1, Ordering::SeqCst);
         Ok(self.commands.join("\n").into_bytes())
     }
 
@@ -138,7 +136,7 @@ impl RawStateMachine for Journal {
         let mut text = String::new();
         snapshot.read_to_string(&mut text)?;
         self.commands = text.lines().map(str::to_owned).collect();
-        self.restored += 1;
+        self.restored += u64::from(!self.commands.is_empty());
         Ok(())
     }
 

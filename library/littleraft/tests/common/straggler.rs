@@ -1,11 +1,6 @@
 //! A test cluster of three replicas, one of which lags behind and catches up over TCP through a
 //! proxy.
 
-use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::fs;
-use std::sync::atomic::Ordering;
-
 use littleraft::Replica;
 use littleraft::membership::MemberChange;
 use littleraft::raw::RawStateMachine;
@@ -18,7 +13,7 @@ use super::{Dir, Journal, Watchdog, members, outcome, test_builder, test_config,
 pub const STRAGGLER: u64 = 3;
 /// The approximate size of a snapshot.
 pub const STATE_BYTES: u64 = 4 << 20;
-const COMMANDS: u64 = 62;
+const COMMANDS: u64 = 60;
 
 /// Three replicas, one of them behind a proxy.
 pub struct TestCluster {
@@ -49,7 +44,7 @@ impl TestCluster {
             .data_dir(self.dir.0.join(id.to_string()))
             .timing(timing())
             .config(test_config(|config| {
-                (config.snapshot_entries, config.retained_entries) = (20, Some(20));
+                config.retained_entries = Some(20);
                 // Retain no log for lagging followers. Otherwise, a new leader would assume that the
                 // lagging replica is reachable and postpone compaction.
                 config.catch_up_bytes = 0;
@@ -75,21 +70,6 @@ impl TestCluster {
         let change = MemberChange::new().add_learner(*id, address);
         outcome(pair[0].change_members(change)).expect("straggler should be added");
         pair
-    }
-
-    /// Waits until the newest snapshot is saved. A replica takes no further snapshot while one is
-    /// being saved, so without this wait the two replicas would take their snapshots at different
-    /// positions.
-    fn await_saved(&self, replica: &Replica<Journal>, saved: &mut BTreeSet<OsString>) {
-        let taken = outcome(replica.read(|journal| journal.taken.load(Ordering::SeqCst)));
-        let taken = taken.expect("read should succeed");
-        let dir = self.dir.0.join(replica.id().to_string());
-        until("all snapshots are saved", || {
-            let files = fs::read_dir(dir.join("snapshots")).into_iter().flatten();
-            let names = files.flatten().map(|file| file.file_name());
-            saved.extend(names.filter(|name| name.to_string_lossy().ends_with(".snapshot")));
-            (saved.len() >= taken).then_some(())
-        });
     }
 
     /// Breaks the lagging replica's connections once it has stored 75% of a snapshot from one of
@@ -126,24 +106,20 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
     })
 }
 
-/// Returns two replicas that have applied the commands one at a time, so that their snapshots have
-/// the same positions. Their logs are compacted.
+/// Returns two replicas whose snapshots have the same positions, and whose logs are compacted.
 pub fn filled(cluster: &TestCluster) -> [Replica<Journal>; 2] {
     let pair = cluster.start_pair(|_| Journal::default());
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
-    let mut saved = [BTreeSet::new(), BTreeSet::new()];
     for count in 1..=COMMANDS as usize {
         let command = format!("{count} {filling}");
         assert_eq!(outcome(pair[0].propose(command.into())), Ok(count));
-        for (replica, saved) in pair.iter().zip(&mut saved) {
+        // The second snapshot compacts the log, so a third one implies that this has happened.
+        for replica in pair.iter().filter(|_| count % 20 == 0) {
             let seen = outcome(replica.read(|journal| journal.commands.len()));
             assert_eq!(seen, Ok(count));
-            cluster.await_saved(replica, saved);
+            outcome(replica.take_snapshot()).expect("snapshot should be saved");
         }
     }
-    // The log is compacted once the second snapshot is saved, so a third snapshot implies that
-    // compaction has happened.
-    assert!(saved.iter().all(|saved| saved.len() >= 3), "{saved:?}");
     pair
 }
 

@@ -218,12 +218,14 @@ impl raw::DurableStateMachine for Store {
 
 #[test]
 fn digests_and_timers_see_committed_state() {
+    const PROCESS: u64 = 7;
     let mut state = Replicated::new(
         Store::default(),
         SnapshotMeta::default(),
         Sessions::default(),
         1,
     );
+    state.compare_digests(PROCESS, false);
     let batch = [
         EntryKind::Command,
         EntryKind::Wake,
@@ -232,7 +234,7 @@ fn digests_and_timers_see_committed_state() {
     ];
     for (index, kind) in (1..).zip(batch) {
         // In a digest entry, this payload requests the digest.
-        let payload = DigestCommand::Take.to_bytes();
+        let payload = DigestCommand::Take(vec![PROCESS]).to_bytes();
         let entry = Entry {
             position: LogId::new(index, 1),
             proposal: 0,

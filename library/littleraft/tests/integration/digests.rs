@@ -77,7 +77,10 @@ impl TestCluster {
                 .storage(MemoryStorage::new())
                 .cluster(hub.link(id))
                 .observer(hear)
-                .config(test_config(|config| config.digest_interval = INTERVAL));
+                .config(test_config(|config| {
+                    config.digest_interval = INTERVAL;
+                    config.stop_on_divergence = true;
+                }));
             builder
                 .start(crate::common::prepared(Sum(state.clone())))
                 .expect("replica should start")

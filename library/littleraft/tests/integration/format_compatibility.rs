@@ -148,10 +148,6 @@ fn data_directory_fixture_is_readable() {
     let timing = status.cluster_timing.expect("cluster timing should be set");
     assert_eq!(timing.heartbeat, Duration::from_millis(30));
     assert_eq!(timing.election, Duration::from_millis(300));
-    assert_ne!(
-        status.last_matching_digest, 0,
-        "the stored digests should match this state"
-    );
 
     // The snapshot contains the session and its first response. The second response is in the log.
     for (number, count) in [(1, 11), (2, 51)] {

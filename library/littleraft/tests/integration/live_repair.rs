@@ -593,14 +593,17 @@ fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
 fn diverged_replica_stops_until_it_is_wiped() {
     let mut three = Three::with("live-diverged", |_, builder| {
         builder.config(short_log(|config| {
-            config.digest_interval = Duration::from_millis(20)
+            config.digest_interval = Duration::from_millis(20);
+            config.stop_on_divergence = true;
         }))
     });
     three.inject(Fault::Diverge);
     let reason = until("the stop", || three.third().status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(
-        reason.to_string().contains("to wipe this replica"),
+        reason
+            .to_string()
+            .contains("only if the other members form a majority"),
         "{reason}"
     );
     assert_eq!(three.third().status().repair, None);

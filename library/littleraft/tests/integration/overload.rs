@@ -209,8 +209,8 @@ fn hung_leader_transfers_leadership_and_reports_why() {
 #[test]
 fn stop_cancels_saving_a_snapshot() {
     let machine = Slow::default();
-    machine.has_endless_snapshot.store(true, SeqCst);
     let replica = single(&machine);
+    machine.has_endless_snapshot.store(true, SeqCst);
     outcome(replica.propose(Bytes::new())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("the snapshot is being written", || {
@@ -326,12 +326,13 @@ fn stop_cancels_verifying_a_typed_snapshot() {
     impl littleraft::StateMachine for Large {
         type Command = ();
         type Response = ();
-        fn apply(&mut self, (): (), _: &Context) {}
+        fn apply(&mut self, (): (), _: &Context) {
+            self.0 = vec![Part("x".repeat(1_000)); PARTS];
+        }
     }
 
-    let large = || Large(vec![Part("x".repeat(1_000)); PARTS]);
     let replica = builder(&MemoryCluster::new(), 1, 1)
-        .start(large)
+        .start(|| Large(Vec::new()))
         .expect("replica should start");
     outcome(replica.propose(())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};
 
 use littleraft::error::{ProposeError, ReadError};
+use littleraft::raw::Encoding;
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
 use littleraft::storage::MemoryStorage;
@@ -229,4 +230,32 @@ fn unserializable_response_fails_only_the_retry() {
         );
     }
     assert_eq!(outcome(replica.read(|counter| counter.0)), Ok(2));
+}
+
+#[test]
+fn undecodable_initial_state_is_rejected_at_the_start() {
+    let started = builder(&MemoryStorage::new()).start(|| List(vec![Post::default()]));
+    let error = started.unwrap_err().to_string();
+    assert!(error.contains("missing field `tags`"), "{error}");
+}
+
+/// A JSON `null` is serialized like `()`.
+#[test]
+fn error_for_a_null_in_an_option_names_a_remedy_that_works() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Wrapped {
+        value: (),
+    }
+    let error = (Encoding::MESSAGE_PACK.encode)(&Some(()))
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("JSON `null`") && error.contains("in a struct"),
+        "{error}"
+    );
+
+    let wrapped = Some(Wrapped { value: () });
+    let encoding = Encoding::MESSAGE_PACK;
+    let bytes = (encoding.encode)(&wrapped).unwrap();
+    assert_eq!((encoding.decode)(&bytes).unwrap(), wrapped);
 }

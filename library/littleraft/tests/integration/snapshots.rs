@@ -35,6 +35,13 @@ impl RawStateMachine for Counter {
         Ok(self.count)
     }
     fn snapshot(&self) -> io::Result<Self> {
+        if self.count == 0 {
+            // The initial state is neither counted nor delayed.
+            return Ok(Self {
+                may_write: Arc::new(true.into()),
+                ..Self::default()
+            });
+        }
         self.snapshots.fetch_add(1, Ordering::SeqCst);
         Ok(self.clone())
     }

@@ -97,7 +97,10 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     );
     let fact = format!("cannot decode the command in entry {index}:");
     assert!(error.message.contains(&fact), "{error}");
-    assert!(error.message.contains("upgrade this replica"), "{error}");
+    assert!(
+        error.message.contains("a binary that can decode it"),
+        "{error}"
+    );
 
     // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);

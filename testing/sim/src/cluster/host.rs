@@ -108,6 +108,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                     .unwrap_or(random.pick(&SNAPSHOT_ENTRIES)),
                 snapshot_bytes: sizes.pick(&[(0, 1 << 10), (1 << 10, 1 << 20)]),
                 max_sessions: self.clients.max_sessions,
+                stop_on_divergence: true,
             },
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),

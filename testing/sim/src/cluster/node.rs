@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::error::{StartError, StorageError};
-use littleraft::internal::{Host, MemberFileWriter, Node, SharedStatus, Step};
+use littleraft::internal::{Host, MemberFileWriter, Node, SharedStatus, Step, StopMarker};
 use littleraft::raw::RawStateMachine;
 use littleraft::storage::Storage;
 use littleraft_core::{Config, Member, Message, Now, ReplicaId, SnapshotMeta};
@@ -17,6 +17,7 @@ use littleraft_engine::{
 };
 
 use super::any_replica::{AnyReplica, WitnessMachine, for_witness};
+use super::disk::LOG_DIR;
 use super::host::time;
 use super::probe::Probe;
 use super::replica::{Replica, Setup};
@@ -194,10 +195,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let observer = Observer::new(ReplicaId(id), Vec::new());
         let status = SharedStatus::new(ReplicaId(id), self.timing, observer, repairer.is_some());
         let status = Arc::new(status);
+        let marker = Some(self.stop_marker(id));
         if self.hosts[&id].setup.is_witness {
-            AnyNode::Witness(Box::new(Node::new(settings, repairer, status)))
+            AnyNode::Witness(Box::new(Node::new(settings, repairer, marker, status)))
         } else {
-            AnyNode::Full(Box::new(Node::new(settings, repairer, status)))
+            AnyNode::Full(Box::new(Node::new(settings, repairer, marker, status)))
+        }
+    }
+
+    pub(super) fn stop_marker(&self, id: u64) -> StopMarker {
+        StopMarker {
+            disk: Arc::new(self.hosts[&id].disk.clone()),
+            dir: LOG_DIR.into(),
         }
     }
 
@@ -220,6 +229,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             join_at: join_at.map(|peer| self.network.address_of(*peer)).collect(),
             cluster: None,
             imports: self.imports(id),
+            max_initial_state_bytes: usize::MAX,
             check: None,
             timeout: setup.engine.timeout,
         }

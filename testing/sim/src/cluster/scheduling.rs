@@ -238,6 +238,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn record_stop(&mut self, id: u64, reason: &StopReason) {
         if let Some(running) = &self.hosts[&id].running {
             running.status().engine_stopped(reason.clone());
+            self.stop_marker(id).record(reason);
         }
         self.record_members(id);
     }

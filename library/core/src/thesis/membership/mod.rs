@@ -107,7 +107,11 @@ impl Leader {
         next: &Membership,
     ) {
         let (last, now) = (common.log.last().index, common.now.monotonic);
-        let payload = next.to_bytes();
+        let mut payload = next.to_bytes();
+        if last == 0 {
+            // The initial state is part of the first entry, so no log can have commands without it.
+            payload = [&payload[..], &common.config.initial_state].concat().into();
+        }
         let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
         self.append(common, number, proposal);
         for id in next.ids().filter(|id| *id != common.config.id) {

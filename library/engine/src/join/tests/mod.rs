@@ -77,6 +77,7 @@ fn settings(id: u64) -> Settings {
         join_at: Vec::new(),
         cluster: None,
         imports: false,
+        max_initial_state_bytes: usize::MAX,
         check: None,
         timeout: Duration::from_secs(5),
     }

@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use littleraft_core::{
-    Apply, Entry as LogEntry, Input, LeaderQuery, LogId, MemberId, SnapshotMeta,
+    Apply, Entry as LogEntry, Input, LeaderQuery, LogId, MemberId, ReplicaId, SnapshotMeta,
 };
 
 use crate::callback::read_only;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, UnknownCause};
 use crate::event::Observer;
-use crate::machine::digests::DigestReport;
+use crate::machine::digests::{DigestMismatch, DigestReport};
 use crate::machine::replicated::Replicated;
 use crate::machine::retry::{Pause, Retry};
 use crate::pending::Responder;
@@ -45,6 +45,7 @@ const NOT_SYNCED: &str = "the state machine does not become durable, so the log 
 
 /// The owner of the state machine, and the only component that modifies it.
 pub struct Applier<M: RawStateMachine> {
+    id: ReplicaId,
     state: Replicated<M>,
     config: ApplierConfig,
     reader: Arc<dyn LogReader>,
@@ -88,7 +89,7 @@ pub struct Applier<M: RawStateMachine> {
 
 littleraft_core::impl_debug!(Applier<M: RawStateMachine>);
 
-/// The snapshot policy and the session limit.
+/// The snapshot policy, the session limit and the reaction to a divergence.
 #[derive(Clone, Copy, Debug)]
 pub struct ApplierConfig {
     /// The number of entries after which a snapshot is taken, regardless of their size.
@@ -100,6 +101,8 @@ pub struct ApplierConfig {
     /// The maximum number of sessions, beyond which the least recently used session is evicted. The
     /// limit must be the same on every replica.
     pub max_sessions: usize,
+    /// Whether the replica stops if a majority has another digest.
+    pub stop_on_divergence: bool,
 }
 
 impl Default for ApplierConfig {
@@ -108,6 +111,7 @@ impl Default for ApplierConfig {
             snapshot_entries: u64::MAX,
             snapshot_bytes: (16 << 20, 1 << 30),
             max_sessions: 4_096,
+            stop_on_divergence: false,
         }
     }
 }
@@ -197,6 +201,7 @@ littleraft_core::impl_debug!(SnapshotJob<V>);
 impl<M: RawStateMachine> Applier<M> {
     /// Creates an applier for `state`. `newest` is the newest snapshot in `snapshots`.
     pub fn new(
+        id: ReplicaId,
         state: Replicated<M>,
         config: ApplierConfig,
         reader: Arc<dyn LogReader>,
@@ -209,6 +214,7 @@ impl<M: RawStateMachine> Applier<M> {
             (newest, None)
         };
         let mut applier = Self {
+            id,
             durable: 0,
             newest,
             installed: 0,
@@ -364,6 +370,11 @@ impl<M: RawStateMachine> Applier<M> {
     /// of a majority. The index is zero if there has been no match.
     pub fn last_matching_digest(&self) -> Arc<AtomicU64> {
         self.state.last_matching_digest()
+    }
+
+    /// Returns the last comparison in which another replica had a different digest.
+    pub fn digest_mismatch(&self) -> Option<DigestMismatch> {
+        self.state.digest_mismatch()
     }
 
     /// Returns the position of the last applied entry.
@@ -565,7 +576,7 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Returns a snapshot for another replica. A saved snapshot is preferred to a new one, because
-    /// other replicas have saved the same bytes and can therefore resume an interrupted transfer.
+    /// it needs no further memory, and its transfer can resume after this replica restarts.
     fn source(&self, wanted: SourceRequest) -> io::Result<Source<M::Snapshot>> {
         let reaches = |at: LogId| at.index >= wanted.index_min;
         let does =

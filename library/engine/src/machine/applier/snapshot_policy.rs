@@ -3,6 +3,8 @@
 use std::io::{self, SeekFrom};
 use std::sync::Arc;
 
+use littleraft_core::ReplicaId;
+
 use super::{Applier, ApplyOutcome, SnapshotJob};
 use crate::error::ReadError;
 use crate::raw::RawStateMachine;
@@ -58,9 +60,10 @@ impl<M: RawStateMachine> Applier<M> {
     fn snapshot_if_due(&mut self, is_early: bool) -> Option<SnapshotJob<M::Snapshot>> {
         self.answer_snapshot_requests();
         let (least, greatest) = self.config.snapshot_bytes;
+        let bytes = self.newest_bytes.max(least).min(greatest);
         let due = is_early
-            || self.since_count >= self.config.snapshot_entries
-            || self.since_bytes >= self.newest_bytes.max(least).min(greatest)
+            || self.since_count >= stagger(self.config.snapshot_entries, self.id)
+            || self.since_bytes as u64 >= stagger(bytes as u64, self.id)
             || !self.snapshot_requests.is_empty();
         if self.state.is_durable() || self.saving || !due {
             return None;
@@ -105,4 +108,12 @@ impl<M: RawStateMachine> Applier<M> {
         }
         self.snapshot_error = Some(cause);
     }
+}
+
+/// Lowers a threshold by up to a quarter, depending on the replica, so that the replicas rarely pause
+/// and need additional memory at the same time (thesis §5.1.2).
+fn stagger(threshold: u64, id: ReplicaId) -> u64 {
+    // Fibonacci hashing spreads consecutive ids evenly. The result is a fraction of 2⁶⁴.
+    let fraction = id.0.wrapping_sub(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    threshold - ((u128::from(threshold / 4) * u128::from(fraction)) >> 64) as u64
 }

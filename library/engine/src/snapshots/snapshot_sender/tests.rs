@@ -69,6 +69,7 @@ impl Leader {
     fn run_once(&mut self) -> Vec<String> {
         let follower = Follower {
             id: FOLLOWER,
+            process: None,
             match_index: 0,
             progress_at: 0,
             needs_snapshot: self.needs,

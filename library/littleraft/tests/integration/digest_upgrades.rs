@@ -1,0 +1,155 @@
+//! Upgrades that change the digest function, as a new field does if the digest is a derived `Hash`.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use littleraft::config::Config;
+use littleraft::error::{StartError, StopReason};
+use littleraft::{Builder, Context, Replica, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::common::hosts::{Hosts, read};
+use crate::common::{outcome, stop, test_config, until};
+
+const OLD: u64 = 1 << 32;
+const NEW: u64 = 2 << 32;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter {
+    count: u64,
+    #[serde(skip)]
+    release: u64,
+    /// The counts whose digests this process has computed.
+    #[serde(skip)]
+    digested: RefCell<BTreeSet<u64>>,
+}
+
+impl StateMachine for Counter {
+    type Command = ();
+    /// The index of the command.
+    type Response = u64;
+
+    fn apply(&mut self, (): (), context: &Context) -> u64 {
+        self.count += 1;
+        context.index
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.digested.borrow_mut().insert(self.count);
+        Some(self.release + self.count)
+    }
+
+    fn restore(&mut self, snapshot: Self) {
+        self.count = snapshot.count;
+    }
+}
+
+struct Cluster {
+    hosts: Hosts,
+    config: Config,
+}
+
+impl Cluster {
+    fn new(change: fn(&mut Config)) -> Self {
+        let mut config = test_config(change);
+        config.digest_interval = Duration::from_millis(200);
+        Self {
+            hosts: Hosts::new(),
+            config,
+        }
+    }
+
+    fn try_start(
+        &self,
+        builder: Builder<Counter>,
+        release: u64,
+    ) -> Result<Replica<Counter>, StartError> {
+        let factory = move || Counter {
+            release,
+            ..Counter::default()
+        };
+        let replica = builder.config(self.config.clone()).start(factory)?;
+        Ok(self.hosts.track(replica))
+    }
+
+    fn start(&self, id: u64, release: u64) -> Replica<Counter> {
+        self.try_start(self.hosts.initial(id, 3), release).unwrap()
+    }
+}
+
+/// Waits for a result of a comparison. Comparisons are only repeated while the state changes.
+fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option<T>) -> T {
+    until("the digests are compared", || {
+        outcome(through.propose(())).unwrap();
+        result()
+    })
+}
+
+fn await_agreement(replicas: &[Replica<Counter>]) {
+    let index = outcome(replicas[0].propose(())).unwrap();
+    let has_matched = |replica: &Replica<Counter>| replica.status().last_matching_digest > index;
+    write_until(&replicas[0], || {
+        replicas.iter().all(has_matched).then_some(())
+    });
+}
+
+#[test]
+fn mismatch_is_reported_and_remembered_without_a_stop() {
+    let cluster = Cluster::new(|_| {});
+    let new = cluster.start(1, NEW);
+    let old = [2, 3].map(|id| cluster.start(id, OLD));
+    write_until(&new, || {
+        new.status().digest_mismatch.filter(|last| last.is_outvoted)
+    });
+    let mismatch = write_until(&new, || old[0].status().digest_mismatch);
+    assert_eq!((mismatch.peer, mismatch.is_outvoted), (new.id(), false));
+    cluster.hosts.await_report(1, "and the majority");
+
+    stop(old);
+    let all = [new, cluster.start(2, NEW), cluster.start(3, NEW)];
+    await_agreement(&all);
+    assert!(all[0].status().digest_mismatch.is_some());
+}
+
+#[test]
+fn comparisons_from_before_the_start_are_skipped() {
+    let cluster = Cluster::new(|config| config.stop_on_divergence = true);
+    let old = [1, 2, 3].map(|id| cluster.start(id, OLD));
+    await_agreement(&old);
+    outcome(old[0].propose(())).unwrap();
+    let count = read(&old[0], |counter| counter.count);
+    stop(old);
+
+    // Three replicas find the old comparisons in their own logs, and one in the leader's.
+    let mut new = Vec::from([1, 2, 3].map(|id| cluster.start(id, NEW)));
+    new.push(cluster.try_start(cluster.hosts.joining(4, 1), NEW).unwrap());
+    await_agreement(&new);
+    for replica in &new {
+        assert_eq!(replica.status().digest_mismatch, None);
+        let digested = read(replica, |counter| counter.digested.take());
+        assert_eq!(digested.range(1..count).next(), None);
+    }
+}
+
+#[test]
+fn stop_survives_a_restart_without_self_healing() {
+    let cluster = Cluster::new(|config| {
+        config.stop_on_divergence = true;
+        config.self_healing = false;
+    });
+    let new = cluster.start(1, NEW);
+    let old = [2, 3].map(|id| cluster.start(id, OLD));
+    let reason = write_until(&old[0], || new.status().stopped);
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(new.status().digest_mismatch.unwrap().is_outvoted);
+    stop([new]);
+    let error = cluster
+        .try_start(cluster.hosts.initial(1, 3), NEW)
+        .unwrap_err();
+    assert!(matches!(error, StartError::Blocked { .. }), "{error}");
+    assert!(
+        error.to_string().contains("only if the other members"),
+        "{error}"
+    );
+}
