@@ -26,7 +26,7 @@ pub(crate) fn check_format(data_dir: &Path, format: &str) -> Result<(), String> 
         if let Some(found) = found.filter(|found| *found != format) {
             return Err(format!(
                 "{} has the format `{found}`, but this binary needs `{format}`; run the app and \
-                 version that wrote it, or use an empty data directory",
+                 version that wrote it",
                 data_dir.display()
             ));
         }

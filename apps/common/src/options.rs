@@ -143,6 +143,7 @@ impl ReplicaOptions {
         mut config: Config,
     ) -> Result<Builder<M>, Box<dyn Error>> {
         config.token = cluster_token(name, self.cluster_token.as_deref());
+        config.stop_on_divergence = true;
         config.self_healing = !self.no_self_healing;
         let mut builder = Replica::builder(self.id)
             .data_dir(&self.data_dir)
@@ -178,7 +179,7 @@ impl ReplicaOptions {
                 let dir = self.data_dir.display();
                 return Err(format!(
                     "{dir} has the layout of an older version (`{name}` is outside of \
-                     `{STATE_DIR}`); run that version, or use an empty data directory"
+                     `{STATE_DIR}`); run that version"
                 )
                 .into());
             }

@@ -56,7 +56,6 @@ pub enum Command {
     Leave {
         client: Client,
         /// Whether the replica closed the connection, because of an error or a shutdown.
-        #[serde(default)]
         is_replica_failure: bool,
     },
     /// Releases the jobs of all clients that were connected to a replica before it restarted.
@@ -123,7 +122,7 @@ impl StateMachine for Machine {
     /// A job ID or a count, or `None` if the job is not available to the client.
     type Response = Option<u64>;
 
-    /// Snapshot verification is disabled because it would hold two more copies of the backlog in
+    /// Snapshot verification is disabled because it would hold another copy of the backlog in
     /// memory. Instead, a unit test checks that snapshots round-trip.
     const VERIFY_SNAPSHOTS: bool = false;
 
@@ -228,5 +227,43 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
             None
         }
         Command::Nothing => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A replica stops if its digest differs, so another value would break rolling upgrades.
+    #[test]
+    fn digest_is_stable() {
+        let client = Client {
+            replica: 1,
+            connection: 1,
+        };
+        let put = |priority| Command::Put {
+            tube: "mail".into(),
+            order: Schedule {
+                priority,
+                delay: 0,
+                time_to_run: 60,
+            },
+            body: "hello".into(),
+        };
+        let commands = [
+            put(2),
+            put(1),
+            Command::Reserve {
+                client,
+                tubes: vec!["mail".into()],
+            },
+            Command::Delete { client, id: 2 },
+            Command::KickJob { id: 9 },
+        ];
+        let mut machine = Machine::default();
+        for (index, command) in (1..).zip(commands) {
+            machine.apply(command, &Context::new(index, SystemTime::UNIX_EPOCH));
+        }
+        assert_eq!(machine.digest(), Some(15_291_952_716_278_795_757));
     }
 }

@@ -28,7 +28,8 @@ pub fn checksums(bytes: &[u8]) -> Checksums {
 pub fn corruption_error(path: &Path) -> io::Error {
     let path = path.display();
     let text = format!(
-        "{path} is corrupt or missing; if a restart does not repair it, replace this replica"
+        "{path} is corrupt or missing; keep the data directory unless a majority of the replicas \
+         is healthy"
     );
     io::Error::new(io::ErrorKind::InvalidData, text)
 }

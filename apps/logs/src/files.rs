@@ -114,8 +114,7 @@ impl ChunkStore {
         let bytes = bytes.strip_prefix(FORMAT.as_bytes()).ok_or_else(|| {
             let dir = self.dir.display();
             io::Error::other(format!(
-                "{dir} was written by another version of logs; run the version that wrote it, or \
-                 use an empty data directory"
+                "{dir} was written by another version of logs; run the version that wrote it"
             ))
         })?;
         let mut state: State = postcard::from_bytes(bytes).map_err(io::Error::other)?;

@@ -313,3 +313,15 @@ fn reader_of_a_closed_state_removes_no_file_of_the_repaired_state() {
     drop(reader);
     assert_eq!(mail(&repaired).unwrap().len(), 2);
 }
+
+/// A replica stops if its digest differs, so a change of this value would break rolling upgrades.
+#[test]
+fn digest_is_stable() {
+    let mut machine = open(&SimDisk::default());
+    // The first push creates a chunk, and the second one does not.
+    for (index, bytes) in [(1, 10_000), (2, 1 << 30)] {
+        push(&mut machine, index, bytes);
+        commit(&mut machine, index);
+    }
+    assert_eq!(machine.digest(), Some(11_981_780_052_768_351_785));
+}

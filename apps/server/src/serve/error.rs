@@ -54,9 +54,9 @@ pub enum ServeError {
     },
     /// The data directory has a store but no log, and the member cannot be repaired.
     #[error(
-        "the data directory has a store but no log; move the directory aside, and then either \
-         start this member empty to rejoin its cluster, or create a new cluster with `little-raft \
-         snapshot restore --skip-hash-check` from a copy of state/store.redb"
+        "the data directory has a store but no log; only if the other members form a majority that \
+         accepts writes, move the directory aside and restart; otherwise, create a new cluster \
+         with `little-raft snapshot restore --skip-hash-check` from a copy of state/store.redb"
     )]
     StoreWithoutLog,
     /// The replica failed to start.

@@ -599,3 +599,11 @@ fn unknown_commands_do_not_decode() {
         assert!((encoding.decode)(&Bytes::from(bytes)).is_err());
     }
 }
+
+/// A replica stops if its digest differs, so a change of this value would break rolling upgrades.
+#[test]
+fn digest_is_stable() {
+    let mut replica = Replica::new();
+    assert!(replica.apply(&Action::Create("other".into(), Default::default())));
+    assert_eq!(replica.machine.digest(), Some(17_410_934_527_264_408_144));
+}

@@ -8,7 +8,7 @@ use crate::command::{CheckpointLeases, ExpireLease, Lease, RaiseRevision};
 
 const SECOND: u64 = 1_000_000_000;
 
-fn grant(id: i64, ttl: i64) -> Kind {
+pub(super) fn grant(id: i64, ttl: i64) -> Kind {
     Kind::LeaseGrant(LeaseGrantRequest { ttl, id })
 }
 

@@ -214,3 +214,24 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     let denied = Err(AuthRejection::Denied.into());
     assert_eq!(driven.apply_for(&ann, bound("k/1".into())), denied);
 }
+
+/// A replica stops if its digest differs, so a change of this value would break rolling upgrades.
+#[test]
+fn digest_is_stable() {
+    let mut store = managed(Store::in_memory().unwrap());
+    let root = Caller {
+        user: "root".into(),
+        auth_revision: store.reader().auth().revision,
+    };
+    for command in [
+        put("a", "1"),
+        put("a", "2"),
+        put("b", "3"),
+        Kind::DeleteRange(delete("b", "")),
+        super::leases::grant(7, 10),
+        compact(3),
+    ] {
+        store.apply_for(&root, command).unwrap();
+    }
+    assert_eq!(store.store.digest(), Some(1_674_190_192));
+}
