@@ -15,6 +15,7 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
 use littleraft::{Context, Replica};
 use littleraft_wal::{Disk, DiskFile, DiskLock, RealDisk};
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 
 use crate::figures::median;
@@ -28,6 +29,8 @@ const PROBE_EVERY: Duration = Duration::from_millis(5);
 /// The results of a write workload.
 #[derive(Clone, Copy, Debug)]
 pub struct WriteStats {
+    /// The number of acknowledged writes.
+    pub count: f64,
     /// Acknowledged writes per second.
     pub rate: f64,
     /// The median latency of a write, in microseconds.
@@ -94,6 +97,8 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
             ["write", clients, millis] => {
                 write(&replica, &flushes, number(clients), number(millis))
             }
+            ["write-once"] => write_once(&replica),
+            ["cpu"] => cpu_micros(),
             ["begin", clients] => begin(&replica, &background, number(clients)),
             ["end"] => end(&background),
             ["probe"] => probe(&replica),
@@ -141,6 +146,7 @@ fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: 
     let flushed = flushes.load(Relaxed) - before;
     micros.sort_by(f64::total_cmp);
     json!({
+        "count": micros.len(),
         "rate": micros.len() as f64 / seconds,
         "median_us": median(micros.clone()),
         "p99_us": micros[micros.len() * 99 / 100],
@@ -161,6 +167,17 @@ fn write_until(replica: &Replica<Counter>, until: Instant) -> Vec<f64> {
         written.expect("write should succeed");
         micros.push(started_at.elapsed().as_secs_f64() * 1e6);
     }
+}
+
+fn write_once(replica: &Replica<Counter>) -> Value {
+    let write = replica.propose(Bytes::from_static(&[7; COMMAND_BYTES]));
+    write.wait().expect("write should succeed");
+    json!({})
+}
+
+fn cpu_micros() -> Value {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    json!(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)
 }
 
 /// Starts a background load that runs until the `end` command or until the process exits.

@@ -111,6 +111,31 @@ impl Group {
         });
     }
 
+    /// Writes once to the idle cluster, and returns the time from the leader's response until all
+    /// followers have applied the write.
+    pub fn follower_lag(&mut self) -> Duration {
+        self.settle();
+        let leader = self.leader();
+        let index = self.at(leader).status().committed + 1;
+        self.at(leader).send_request("write-once");
+        let written_at = Instant::now();
+        for id in self.writers().filter(|id| *id != leader) {
+            while self.at(id).status().applied < index {
+                assert!(written_at.elapsed() < TIMEOUT, "replica {id} is lagging");
+                thread::sleep(Duration::from_micros(50));
+            }
+        }
+        written_at.elapsed()
+    }
+
+    /// Returns the total CPU time of the members that accept writes, including their clients.
+    pub fn cpu_time(&mut self) -> Duration {
+        let micros = self
+            .writers()
+            .map(|id| integer(&self.at(id).send_request("cpu")));
+        Duration::from_micros(micros.sum())
+    }
+
     /// Returns the members' ids.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=REPLICAS
@@ -194,6 +219,7 @@ impl Member {
         let answer = self.send_request(&format!("write {clients} {}", time.as_millis()));
         let number = |name: &str| answer[name].as_f64().expect("value should be a number");
         WriteStats {
+            count: number("count"),
             rate: number("rate"),
             median_us: number("median_us"),
             p99_us: number("p99_us"),

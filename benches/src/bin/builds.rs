@@ -12,6 +12,12 @@ use littleraft_benches::{Group, Options, Report, Spread, WriteStats, run_replica
 
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
+struct Round {
+    writes: WriteStats,
+    /// The CPU time of the whole cluster.
+    cpu_time: Duration,
+}
+
 fn main() -> ExitCode {
     run_replica_if_child();
     let options = Options::from_command_line();
@@ -23,7 +29,7 @@ fn main() -> ExitCode {
         std::env::current_exe().expect("current executable should have a path"),
     );
     let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
-    let mut paces = CLIENTS.map(|_| [Vec::new(), Vec::new()]);
+    let mut rounds = CLIENTS.map(|_| [Vec::new(), Vec::new()]);
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 4) {
@@ -31,44 +37,54 @@ fn main() -> ExitCode {
             |program: &PathBuf| Group::start_of(program.clone(), options.find("--dir"), false);
         let mut groups = [&before, &after].map(start);
         for round in 0..options.or("--rounds", 15) {
-            for (clients, paces) in CLIENTS.iter().zip(&mut paces) {
+            for (clients, rounds) in CLIENTS.iter().zip(&mut rounds) {
                 // Alternate which side goes first.
                 for side in [round % 2, 1 - round % 2] {
                     let group: &mut Group = &mut groups[side];
                     let leader = group.leader();
-                    paces[side].push(group.at(leader).write(*clients, time));
+                    let cpu_before = group.cpu_time();
+                    let writes = group.at(leader).write(*clients, time);
+                    let cpu_time = group.cpu_time() - cpu_before;
+                    rounds[side].push(Round { writes, cpu_time });
                 }
             }
         }
     }
     let mut report = Report::new("builds", &options);
-    for (clients, paces) in CLIENTS.iter().zip(&paces) {
-        tell(
+    for (clients, rounds) in CLIENTS.iter().zip(&rounds) {
+        compare(
             &mut report,
             &format!("{clients} clients: median"),
             "us",
-            paces,
-            |result| result.median_us,
+            rounds,
+            |round| round.writes.median_us,
         );
-        tell(
+        compare(
             &mut report,
             &format!("{clients} clients: throughput"),
             "writes/s",
-            paces,
-            |result| result.rate,
+            rounds,
+            |round| round.writes.rate,
+        );
+        compare(
+            &mut report,
+            &format!("{clients} clients: CPU per write"),
+            "us",
+            rounds,
+            |round| round.cpu_time.as_secs_f64() * 1e6 / round.writes.count,
         );
     }
     report.finish()
 }
 
-fn tell(
+fn compare(
     report: &mut Report,
     name: &str,
     unit: &'static str,
-    paces: &[Vec<WriteStats>; 2],
-    pick: fn(&WriteStats) -> f64,
+    rounds: &[Vec<Round>; 2],
+    pick: fn(&Round) -> f64,
 ) {
-    let [before, after] = paces
+    let [before, after] = rounds
         .each_ref()
         .map(|results| Vec::from_iter(results.iter().map(pick)));
     report.figure(&format!("{name} before"), unit, Spread::of(&before));

@@ -1,6 +1,7 @@
 //! Measures the durable write latency of a three-process cluster on loopback, and compares it with
 //! the lower bound that the hardware allows. To measure the lower bound, the same run has three
 //! processes concurrently perform a raw TCP round trip followed by a raw write and fsync.
+//! It also measures how long after the leader the followers of an idle cluster apply a write.
 //!
 //! `durable [--rounds 35] [--seconds 0.4] [--dir path] [--json]`
 
@@ -13,6 +14,7 @@ use floor::Floor;
 use littleraft_benches::{Bound, Group, Options, Report, Spread, WriteStats, run_replica_if_child};
 
 const BAR: f64 = 2.5;
+const FOLLOWER_LAG_MAX_MS: f64 = 2.0;
 /// The client counts to measure. Each client has one write in flight at a time.
 const CLIENTS: [u64; 3] = [1, 64, 256];
 
@@ -30,19 +32,23 @@ fn main() -> ExitCode {
     let leader = group.leader();
     group.at(leader).write(CLIENTS[1], time); // Warm up, so that the first WAL segments are allocated.
     let mut floors = Vec::new();
-    let mut paces = vec![Vec::new(); CLIENTS.len()];
+    let mut lags = Vec::new();
+    let mut results = vec![Vec::new(); CLIENTS.len()];
     for _ in 0..rounds {
         floors.push(floor.measure(time));
-        for (clients, paces) in CLIENTS.iter().zip(&mut paces) {
-            paces.push(group.at(leader).write(*clients, time));
+        lags.push(group.follower_lag().as_secs_f64() * 1e3);
+        for (clients, results) in CLIENTS.iter().zip(&mut results) {
+            results.push(group.at(leader).write(*clients, time));
         }
     }
     let mut report = Report::new("durable", &options);
-    tell(&mut report, &floors, &paces);
+    summarize(&mut report, &floors, &results);
+    let limit = Bound::AtMost(FOLLOWER_LAG_MAX_MS);
+    report.bar("idle cluster: follower lag", "ms", Spread::of(&lags), limit);
     report.finish()
 }
 
-fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<WriteStats>]) {
+fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteStats>]) {
     let of = |pick: fn(&floor::Round) -> f64| floors.iter().map(pick).collect::<Vec<f64>>();
     let floor = of(|round| round.both_us);
     report.figure(
@@ -56,8 +62,8 @@ fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<WriteStats>])
         Spread::of(&of(|round| round.flush_us)),
     );
     report.figure("floor: both", "us", Spread::of(&floor));
-    for (clients, paces) in CLIENTS.iter().zip(paces) {
-        let of = |pick: fn(&WriteStats) -> f64| paces.iter().map(pick).collect::<Vec<f64>>();
+    for (clients, results) in CLIENTS.iter().zip(results) {
+        let of = |pick: fn(&WriteStats) -> f64| results.iter().map(pick).collect::<Vec<f64>>();
         let name = |what: &str| format!("{clients} clients: {what}");
         report.figure(
             &name("acknowledged"),
@@ -73,7 +79,7 @@ fn tell(report: &mut Report, floors: &[floor::Round], paces: &[Vec<WriteStats>])
         let flushes = Spread::of(&of(|p| p.flushes));
         report.figure(&name("leader's flushes per write"), "", flushes);
     }
-    let medians: Vec<f64> = paces[0].iter().map(|pace| pace.median_us).collect();
+    let medians: Vec<f64> = results[0].iter().map(|result| result.median_us).collect();
     let ratio = Spread::of_ratios(&medians, &floor);
     report.bar(
         "1 client's median over the floor",
