@@ -229,6 +229,7 @@ impl Raft {
             leader.priorities.normalize(now);
             for peer in leader.peers.values_mut() {
                 peer.catch_up.normalize(now);
+                peer.commit_notice.normalize();
                 peer.link.normalize(now);
                 peer.lease.normalize(now);
             }

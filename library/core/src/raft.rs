@@ -162,6 +162,7 @@ impl Raft {
             common.election_timer.0,
             common.heartbeat_timer.0,
             read_round,
+            self.next_commit_notice_at(),
         ];
         deadlines.into_iter().flatten().min()
     }

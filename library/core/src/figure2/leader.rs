@@ -181,7 +181,8 @@ impl Leader {
                     None => peer.fetch_entries(common, to),
                 }
             }
-            if peer.commit_notice.is_due(common) {
+            let notice = &mut peer.commit_notice;
+            if notice.poll(common, peer.match_index, &self.transfer) {
                 peer.send_append_entries(common, to, Arc::default()); // Thesis §6.2
             }
         }

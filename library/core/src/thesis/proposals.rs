@@ -15,8 +15,10 @@ use alloc::collections::BTreeMap;
 
 use crate::extensions::health::could_take_over;
 use crate::figure2::leader::Leader;
-use crate::figure2::server::Common;
+use crate::figure2::server::{Common, ServerState};
 use crate::message::{AppendEntries, Body, Forward};
+use crate::thesis::transfer::Transfer;
+use crate::timer::Timer;
 use crate::{Entry, MemberId, Proposal, Raft, Rejection};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
@@ -68,8 +70,12 @@ impl Proposals {
     }
 }
 
-/// Decides when a follower needs the commit index immediately. Otherwise, it receives the index
-/// with the next entries or heartbeat.
+/// How long a new commit index waits for entries to carry it, in nanoseconds. A client often
+/// proposes its next command within this time, which saves a request and a reply per follower.
+const COMMIT_NOTICE_DELAY: u64 = 500_000;
+
+/// Decides when the leader sends a follower the commit index without entries: immediately if the
+/// follower awaits the commit, and otherwise after [`COMMIT_NOTICE_DELAY`].
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct CommitNotice {
     /// The index of the follower's latest forwarded proposal, or of the first entry of this term.
@@ -78,27 +84,55 @@ pub(crate) struct CommitNotice {
     awaited: u64,
     /// The last commit index that was sent to the follower.
     sent: u64,
+    timer: Timer,
 }
 
 impl CommitNotice {
     pub(crate) fn awaiting(awaited: u64) -> Self {
-        Self { awaited, sent: 0 }
+        Self {
+            awaited,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn record_sent(&mut self, request: &AppendEntries) {
         self.sent = request.committed;
+        self.timer.stop();
     }
 
-    pub(crate) fn is_due(&self, common: &Common) -> bool {
-        self.sent < self.awaited.min(common.commit_index)
+    /// Starts the timer if a notice would let the follower apply entries that it has acknowledged,
+    /// and returns whether a notice is due.
+    pub(crate) fn poll(&mut self, common: &Common, match_index: u64, transfer: &Transfer) -> bool {
+        let now = common.now.monotonic;
+        if transfer.is_active() {
+            // A reply from the next term would depose a removed leader before it reports its
+            // removal. The next leader announces the commit index instead.
+            self.timer.stop();
+        } else if self.sent < match_index.min(common.commit_index) {
+            self.timer.start_no_later_than(now + COMMIT_NOTICE_DELAY);
+        }
+        self.timer.is_due(now) || self.sent < self.awaited.min(common.commit_index)
     }
 
     pub(crate) fn is_current(&self, common: &Common) -> bool {
         self.sent == common.commit_index
     }
+
+    pub(crate) fn normalize(&mut self) {
+        self.timer.stop();
+    }
 }
 
 impl Raft {
+    /// Returns when the next commit notice is due.
+    pub(crate) fn next_commit_notice_at(&self) -> Option<u64> {
+        let ServerState::Leader(leader) = &self.state else {
+            return None;
+        };
+        let peers = leader.peers.values();
+        peers.filter_map(|peer| peer.commit_notice.timer.0).min()
+    }
+
     /// Forwards a proposal to the leader.
     pub(crate) fn forward(&mut self, number: u64, proposal: Proposal) -> Result<(), Rejection> {
         let leader = self.common.leader.ok_or(Rejection::NoLeader)?;

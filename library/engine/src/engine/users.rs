@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use littleraft_core::{Input, Now, Rejection, State};
+use littleraft_core::{Input, Now, Rejection};
 
 use super::Engine;
 use crate::error::{ReadError, Unavailable};
@@ -38,15 +38,9 @@ impl<M: RawStateMachine> Engine<M> {
         // The deadline still applies after the read has been passed to a busy applier.
         self.default_deadlines
             .add(after(now, self.config.timeout), task.wait().expirable());
-        let Some(index) = index else {
-            return self.reads.add(task);
-        };
-        self.reads.await_index(index, task);
-        let is_follower = self.raft.leader().is_some() && self.raft.state() != State::Leader;
-        if is_follower && index > self.raft.committed() {
-            // Request a read index so that this replica learns the commit index without waiting for
-            // the next heartbeat. No read waits for the reply to this request.
-            self.reads.request_index(now, &mut self.raft);
+        match index {
+            Some(index) => self.reads.await_index(index, task),
+            None => self.reads.add(task),
         }
     }
 

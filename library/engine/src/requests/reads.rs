@@ -54,16 +54,10 @@ impl<M: 'static> Reads<M> {
             return;
         }
         while let Some(task) = self.unsent.pop_front() {
-            let ticket = self.request_index(now, raft);
-            self.sent.push_back((ticket, task));
+            self.last_ticket += 1;
+            raft.step(now, Input::Read(self.last_ticket));
+            self.sent.push_back((self.last_ticket, task));
         }
-    }
-
-    /// Requests a read index from the core, and returns the ticket.
-    pub fn request_index(&mut self, now: Now, raft: &mut Raft) -> u64 {
-        self.last_ticket += 1;
-        raft.step(now, Input::Read(self.last_ticket));
-        self.last_ticket
     }
 
     /// Removes and returns the read with this ticket, if it is still pending.

@@ -35,8 +35,6 @@ fn p40_read_times_out_if_entries_never_arrive() {
     assert_eq!(cluster.read(follower).unwrap().commands, ["x"]);
 }
 
-/// A follower normally learns the commit index from the next heartbeat, but a read at an index
-/// makes the follower request the commit index immediately.
 #[test]
 fn read_at_least_does_not_wait_for_heartbeat() {
     let (mut cluster, leader, follower) = Cluster::start();

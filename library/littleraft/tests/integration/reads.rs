@@ -1,7 +1,7 @@
 //! Linearizable reads, lease reads, reads at an index and stale reads.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use littleraft::Builder;
 use littleraft::config::Timing;
@@ -112,6 +112,30 @@ fn stale_read_reports_time_since_last_contact() {
     let restarted =
         outcome(test_cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
     assert_eq!(restarted.since_last_contact, Duration::MAX);
+}
+
+#[test]
+fn followers_apply_without_a_heartbeat() {
+    let cluster = TestCluster::new(3);
+    let leader = cluster.at(cluster.leader());
+    let silent = Timing {
+        heartbeat: TIMEOUT,
+        election: 10 * TIMEOUT,
+    };
+    outcome(leader.set_timing(silent)).expect("timing should be valid");
+    let started_at = Instant::now();
+    // The first write may still be followed by a heartbeat at the previous interval.
+    for _ in 0..3 {
+        outcome(leader.propose("x".into())).expect("proposal should succeed");
+        let index = leader.status().applied;
+        until("all replicas have applied the write", || {
+            let mut replicas = cluster.running();
+            replicas
+                .all(|replica| replica.status().applied >= index)
+                .then_some(())
+        });
+    }
+    assert!(started_at.elapsed() < silent.heartbeat);
 }
 
 /// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a

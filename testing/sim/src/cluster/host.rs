@@ -94,8 +94,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 // Room for 10 to 300 empty entries.
                 max_held_bytes: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
                 // The digest interval must span several heartbeats, so that followers can catch up
-                // between two digest comparisons. Followers learn the commit index only from the
-                // next heartbeat.
+                // between two digest comparisons. A follower that misses a commit notice waits for
+                // the next heartbeat.
                 digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
                 tail_entries: random.pick(&[0, 10, 100]),
                 tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
