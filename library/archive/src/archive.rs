@@ -38,7 +38,8 @@ impl Archive {
     /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` and `AWS_ENDPOINT_URL`.
     ///
     /// # Errors
-    /// Returns an error if the URL or an environment variable is invalid.
+    /// Returns an error if the URL or an environment variable is invalid, or if a cloud store has
+    /// no [crypto provider](crate).
     pub fn open(url: &str) -> Result<Self, ArchiveError> {
         let (store, directory) = url::store(url)?;
         let mut bucket = Bucket::new(store, url, directory.clone())?;

@@ -17,6 +17,10 @@
 //! All functions are blocking. The crate uses an internal async runtime for the object store, so
 //! the application does not need one.
 //!
+//! Cloud stores need a crypto provider for rustls. Enable the `tls-ring` feature, or
+//! [install the provider](rustls::crypto::CryptoProvider::install_default) that your application
+//! already uses.
+//!
 //! To read the source, start with `FORMAT.md`, followed by `write/writer.rs` for archiving and
 //! `read/replay.rs` for recovery.
 

@@ -14,6 +14,7 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
+use rustls::crypto::CryptoProvider;
 
 use crate::error::ArchiveError;
 use crate::request::explain;
@@ -22,6 +23,8 @@ const KINDS: &str =
     "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or a directory path";
 const HAS_CREDENTIALS: &str =
     "the URL must not contain credentials or a query; pass credentials in environment variables";
+const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `tls-ring` feature \
+    of littleraft-archive, or call `CryptoProvider::install_default` first";
 
 /// A store, and its path if it is a local directory.
 type Found = (Arc<dyn ObjectStore>, Option<PathBuf>);
@@ -89,7 +92,7 @@ fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
     };
     // The client's timeout is the same for all object sizes, so `request.rs` has its own.
     let (timeout, never) = (ClientConfigKey::Timeout, "1day");
-    install_crypto_provider();
+    ensure_crypto_provider()?;
     Ok(match (url.scheme(), url.host_str().is_some_and(is_name)) {
         ("s3", true) => {
             check_variables::<AmazonS3ConfigKey>("AWS_")?;
@@ -113,13 +116,12 @@ fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
     })
 }
 
-/// Installs the provider that the HTTP client needs for TLS, unless the application has done so.
-pub(crate) fn install_crypto_provider() {
-    #[expect(
-        deprecated,
-        reason = "the project uses `ring` as its only crypto provider"
-    )]
+/// Ensures that the process has a default crypto provider, without which the HTTP client panics.
+pub(crate) fn ensure_crypto_provider() -> Result<(), &'static str> {
+    #[cfg(any(test, feature = "tls-ring"))]
+    #[allow(deprecated, reason = "the application has selected `ring`")]
     let _ = rustls::crypto::ring::default_provider().install_default();
+    CryptoProvider::get_default().map(drop).ok_or(NO_PROVIDER)
 }
 
 /// Validates the environment variables of a store with the configuration keys `K`, because

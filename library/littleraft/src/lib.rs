@@ -64,7 +64,8 @@
 //! # Cargo features
 //!
 //! - `net` (default): the built-in TCP transport.
-//! - `tls`: mutual TLS for that transport.
+//! - `tls`: mutual TLS for that transport, with the application's rustls crypto provider.
+//! - `tls-ring`: `tls` with `ring` as the provider, unless the application has installed another.
 //! - `testing`: conformance checks for state machines, storages and transports.
 //!
 //! # Related crates

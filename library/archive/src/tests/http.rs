@@ -11,7 +11,7 @@ use super::*;
 use crate::bucket::Bucket;
 use crate::request::Timeouts;
 use crate::seal::seal;
-use crate::url::install_crypto_provider;
+use crate::url::ensure_crypto_provider;
 
 const TIMEOUTS: Timeouts = Timeouts {
     response: Duration::from_secs(1),
@@ -40,7 +40,7 @@ fn serve(handle: fn(usize, &mut Connection) -> io::Result<()>) -> AmazonS3Builde
         max_retries: 0,
         ..RetryConfig::default()
     };
-    install_crypto_provider();
+    ensure_crypto_provider().unwrap();
     AmazonS3Builder::new()
         .with_endpoint(format!("http://{address}"))
         .with_allow_http(true)

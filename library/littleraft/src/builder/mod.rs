@@ -226,7 +226,7 @@ impl<M: RawStateMachine> Builder<M> {
     }
 
     /// Enables mutual TLS on the built-in transport. Either all replicas must use TLS, or none.
-    /// Requires the `tls` feature.
+    /// Requires the `tls-ring` or `tls` feature.
     ///
     /// ```no_run
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));

@@ -1,6 +1,6 @@
 //! Tests for common operator mistakes in a running cluster. Each mistake must produce an actionable
 //! error and leave the cluster unchanged.
-#![cfg(feature = "tls")]
+#![cfg(feature = "tls-ring")]
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

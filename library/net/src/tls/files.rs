@@ -4,12 +4,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `tls-ring` feature \
+    of littleraft, or call `CryptoProvider::install_default` first";
 
 #[derive(Clone)]
 pub(super) struct Files {
@@ -20,7 +23,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn client(&self) -> io::Result<ClientConfig> {
-        ClientConfig::builder_with_provider(provider())
+        ClientConfig::builder_with_provider(provider()?)
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .with_root_certificates(self.roots()?)
@@ -29,8 +32,9 @@ impl Files {
     }
 
     pub(super) fn server(&self) -> io::Result<ServerConfig> {
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider());
-        ServerConfig::builder_with_provider(provider())
+        let provider = provider()?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider.clone());
+        ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier.build().map_err(io::Error::other)?)
@@ -58,10 +62,10 @@ fn in_file(path: &Path, error: &pem::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
-#[allow(
-    deprecated,
-    reason = "the recommended provider needs more than a C compiler to build on some platforms"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    ring::default_provider().into()
+fn provider() -> io::Result<Arc<CryptoProvider>> {
+    let provider = CryptoProvider::get_default().cloned();
+    #[cfg(feature = "tls-ring")]
+    #[allow(deprecated, reason = "the application has selected `ring`")]
+    let provider = provider.or_else(|| Some(rustls::crypto::ring::default_provider().into()));
+    provider.ok_or_else(|| io::Error::other(NO_PROVIDER))
 }

@@ -41,6 +41,10 @@ impl Tls {
     /// The certificate must be valid for both clients and servers, and for the host name or IP
     /// address that peers dial. It must not be a CA certificate (`CA:TRUE`). Revocation is not
     /// checked.
+    ///
+    /// It uses the [default crypto provider](rustls::crypto::CryptoProvider::install_default) of
+    /// the process. If none is installed, the `tls-ring` feature falls back to `ring`. Without that
+    /// feature, [`check`](Self::check) returns an error, and the replica refuses to start.
     pub fn from_files(
         own: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
@@ -217,6 +221,7 @@ impl Read for Decrypting<'_> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "tls-ring")]
 mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::time::{Duration, Instant};
