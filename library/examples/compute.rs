@@ -96,7 +96,8 @@ fn work(replica: &Replica<Computation>) -> Result<(), Box<dyn Error>> {
             replica.status().leader
         );
         let numbers = task * NUMBERS_PER_TASK..(task + 1) * NUMBERS_PER_TASK;
-        let is_prime = |n: &u64| *n > 1 && (2..=n.isqrt()).all(|divisor| n % divisor != 0);
+        let is_prime =
+            |n: &u64| *n > 1 && (2..=n.isqrt()).all(|divisor| !n.is_multiple_of(divisor));
         let result = numbers.filter(is_prime).count() as u64;
         println!("computed task {task}");
         replica.propose(Command::Complete { task, result }).wait()?;

@@ -103,10 +103,11 @@ impl Chunks {
     /// returned even if it exceeds the limit.
     pub fn get(&mut self, first: u64, last: u64, max_bytes: usize) -> Arc<[Entry]> {
         self.close();
-        if let Some(chunk) = self.chunks.get(self.find(first)) {
-            if (chunk.begin, chunk.end()) == (first, last) && chunk.bytes <= max_bytes {
-                return chunk.entries.clone();
-            }
+        if let Some(chunk) = self.chunks.get(self.find(first))
+            && (chunk.begin, chunk.end()) == (first, last)
+            && chunk.bytes <= max_bytes
+        {
+            return chunk.entries.clone();
         }
         let mut bytes = 0;
         let fits = |entry: &&Entry| {

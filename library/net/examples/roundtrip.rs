@@ -28,11 +28,11 @@ struct Player {
 impl Handler for Player {
     fn deliver(&self, message: Message) {
         use std::sync::atomic::Ordering::Relaxed;
-        if let Some(over) = &self.over {
-            if self.left.fetch_sub(1, Relaxed) == 1 {
-                let _ = over.send(());
-                return;
-            }
+        if let Some(over) = &self.over
+            && self.left.fetch_sub(1, Relaxed) == 1
+        {
+            let _ = over.send(());
+            return;
         }
         let Some(tcp) = self.tcp.get() else { return };
         tcp.send(&self.peer, &message);

@@ -295,10 +295,10 @@ impl<M: RawStateMachine> Engine<M> {
 
     /// Evaluates the previous round of pings, just before the next one.
     fn check_health(&mut self, now: Now) {
-        if is_due(self.addresses.deadline(), now) {
-            if let Some(event) = self.health.check(now, &mut self.raft) {
-                self.events.add(event);
-            }
+        if is_due(self.addresses.deadline(), now)
+            && let Some(event) = self.health.check(now, &mut self.raft)
+        {
+            self.events.add(event);
         }
     }
 

@@ -154,11 +154,11 @@ impl Sessions {
         let answered = CachedResponse { checksum, response };
         (self.count, self.bytes) = (self.count + 1, self.bytes + answered.bytes());
         known.answered.insert(request_id.number, answered);
-        if let Some(&first) = known.answered.keys().next() {
-            if known.answered.len() > ANSWERED_MAX {
-                let (count, bytes) = known.settle(first + 1);
-                (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
-            }
+        if let Some(&first) = known.answered.keys().next()
+            && known.answered.len() > ANSWERED_MAX
+        {
+            let (count, bytes) = known.settle(first + 1);
+            (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
         }
         while self.count > TOTAL_MAX {
             self.forget_oldest();

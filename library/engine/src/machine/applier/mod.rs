@@ -668,12 +668,12 @@ impl<M: RawStateMachine> Applier<M> {
     /// known to cover the snapshot. At other times, the state may be ahead of the log, and a
     /// replica can only restart from such a state if the snapshot still exists.
     fn remove_received(&mut self, durable: u64) {
-        if self.received.take_if(|at| *at <= durable).is_some() {
-            if let Err(error) = self.snapshots.remove_up_to(durable) {
-                self.warn(format!(
-                    "cannot remove an obsolete received snapshot: {error}"
-                ));
-            }
+        if self.received.take_if(|at| *at <= durable).is_some()
+            && let Err(error) = self.snapshots.remove_up_to(durable)
+        {
+            self.warn(format!(
+                "cannot remove an obsolete received snapshot: {error}"
+            ));
         }
     }
 }
