@@ -1,8 +1,6 @@
 //! The conversion of commands, responses and states to bytes.
 
 mod check;
-mod chunks;
-pub(crate) mod snapshot;
 mod strict;
 
 use std::io::{self, Read, Write};
@@ -65,7 +63,7 @@ impl<T: Serialize + DeserializeOwned> Encoding<T> {
 /// Writes MessagePack in human-readable mode. Serde buffers tagged, untagged and flattened values,
 /// and always decodes the buffer in that mode, so the compact form of a type such as `SocketAddr`
 /// would not round-trip.
-fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Result<()> {
+pub(crate) fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Result<()> {
     check::check(value, depth).map_err(io::Error::other)?;
     let serializer = rmp_serde::Serializer::new(out).with_struct_map();
     let written = value.serialize(&mut serializer.with_human_readable());
@@ -74,7 +72,7 @@ fn serialize(value: &impl Serialize, out: impl Write, depth: usize) -> io::Resul
 
 /// Decodes a value, and fails if `T` would ignore one of its fields, because this replica would then
 /// compute another state than the replicas that know the field.
-fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
+pub(crate) fn deserialize<T: DeserializeOwned>(input: impl Read, depth: usize) -> io::Result<T> {
     let mut deserializer = rmp_serde::Deserializer::new(input).with_human_readable();
     deserializer.set_max_depth(depth + 1);
     strict::deserialize(&mut deserializer).map_err(io::Error::other)

@@ -108,9 +108,9 @@ const CHANGES: &[Change] = &[
     },
     Change {
         name: "Rename a variant",
-        old: Old::OldName,
+        old: Old::FormerName,
         new: New::OtherName,
-        culprits: &["OldName", "OtherName"],
+        culprits: &["FormerName", "OtherName"],
     },
     Change {
         name: "Reorder variants",

@@ -42,7 +42,7 @@ pub enum Old {
     KeepNames { tip: u64 },
     ReorderFields { gross: u64, fee: u64 },
     Removed,
-    OldName,
+    FormerName,
     One,
     Two,
 }

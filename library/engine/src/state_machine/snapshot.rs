@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::chunks::Chunks;
-use super::{deserialize, serialize};
+use crate::encoding::{deserialize, serialize};
 use crate::raw::Snapshot;
 
 /// The nesting limit of a state.
@@ -30,7 +30,7 @@ enum Form<M> {
 
 impl<M: Serialize> SerdeSnapshot<M> {
     /// Encodes the state now.
-    pub(crate) fn encode(state: &M, needs_verification: bool) -> io::Result<Self> {
+    pub(super) fn encode(state: &M, needs_verification: bool) -> io::Result<Self> {
         let mut chunks = Chunks::default();
         encode(state, &mut chunks)?;
         Ok(Self {
@@ -40,7 +40,7 @@ impl<M: Serialize> SerdeSnapshot<M> {
     }
 
     /// Returns a snapshot that encodes `copy` when it is written.
-    pub(crate) fn from_copy(copy: M, needs_verification: bool) -> Self {
+    pub(super) fn from_copy(copy: M, needs_verification: bool) -> Self {
         Self {
             form: Form::Copy(copy),
             needs_verification,
@@ -79,7 +79,7 @@ fn encode(state: &impl Serialize, out: impl Write) -> io::Result<()> {
     out.flush()
 }
 
-pub(crate) fn decode<M: DeserializeOwned>(input: impl Read) -> io::Result<M> {
+pub(super) fn decode<M: DeserializeOwned>(input: impl Read) -> io::Result<M> {
     deserialize(BufReader::new(input), STATE_DEPTH_MAX)
 }
 

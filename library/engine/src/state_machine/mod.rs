@@ -1,5 +1,8 @@
 //! The typed state machine, and its implementation of the raw trait.
 
+mod chunks;
+mod snapshot;
+
 use std::io::{self, Read};
 use std::time::SystemTime;
 
@@ -8,9 +11,9 @@ use littleraft_core::LeaderQuery;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::snapshot::SerdeSnapshot;
 use crate::context::Context;
 use crate::encoding::Encoding;
-use crate::encoding::snapshot::{self, SerdeSnapshot};
 use crate::error::INCOMPATIBLE_HINT;
 use crate::raw::{self, InMemory};
 
