@@ -9,12 +9,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use littleraft::config::Config;
-use littleraft::internal::WalStorage;
+use littleraft::disk::{Disk, DiskFile, DiskLock, RealDisk};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
 use littleraft::{Context, Replica};
-use littleraft_wal::{Disk, DiskFile, DiskLock, RealDisk};
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 
@@ -74,18 +73,13 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
 
 fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
     let flushes = Arc::new(AtomicU64::new(0));
-    let disk = Arc::new(CountingDisk(flushes.clone()));
     let mut config = Config::default();
     config.witnesses.extend(witness.map(ReplicaId));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
         .config(config)
         .data_dir(dir)
-        .storage(WalStorage::on(
-            disk,
-            dir,
-            littleraft_wal::Options::default(),
-        ))
+        .disk(CountingDisk(flushes.clone()))
         .start(|| Counter(0))
         .expect("replica should start");
     let background = Arc::new(AtomicBool::new(false));

@@ -9,7 +9,7 @@ use std::{error, io, thread};
 
 use common::Counter;
 use littleraft::Replica;
-use littleraft::storage::MemoryStorage;
+use littleraft::disk::MemoryDisk;
 use littleraft::transport::{Cluster, Codec, Inbox, Message};
 
 struct Udp {
@@ -64,7 +64,7 @@ fn main() -> Result<(), Box<dyn error::Error>> {
         };
         let replica = Replica::builder(id)
             .members(members.clone())
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(udp)
             .start(Counter::default)?;
         replicas.push(replica);

@@ -9,7 +9,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use littleraft::Replica;
-use littleraft::storage::MemoryStorage;
+use littleraft::disk::MemoryDisk;
 use littleraft::transport::MemoryCluster;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -51,7 +51,7 @@ impl Client {
         let replica = Replica::builder(id)
             .members((1..=size).map(|id| (id, format!("memory-{id}"))))
             .data_dir(dir.path())
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(cluster.link(id))
             .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
         let metrics = Metrics::new(dir.path());

@@ -2,8 +2,7 @@
 //! entries. A merged segment has the entries of several segments, and the end of the last one.
 
 use bytes::Bytes;
-use littleraft::raw::LogId;
-use littleraft::storage::Entry;
+use littleraft::raw::{Entry, LogId};
 use minicbor::{Decode, Encode};
 
 use crate::clock::ClockSample;

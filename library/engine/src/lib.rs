@@ -21,7 +21,8 @@ pub mod error;
 pub mod event;
 pub mod identity;
 pub mod join;
-pub mod memory_storage;
+#[cfg(test)]
+mod memory_storage;
 pub mod pending;
 pub mod proposal;
 pub mod raw;

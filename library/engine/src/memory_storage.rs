@@ -29,24 +29,12 @@ struct Disk {
     /// The log. Entries at or before the base are ignored.
     entries: Chunks,
     snapshots: Vec<(SnapshotMeta, Arc<[u8]>)>,
-    full: bool,
-    broken: bool,
 }
 
 impl MemoryStorage {
     /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Simulates a full disk, or ends the simulation. Intended for tests.
-    pub fn set_full(&self, full: bool) {
-        self.disk().full = full;
-    }
-
-    /// Makes all later appends fail. Intended for tests.
-    pub fn fail(&self) {
-        self.disk().broken = true;
     }
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
@@ -76,13 +64,10 @@ impl Storage for MemoryStorage {
 
     fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
         let mut disk = self.disk();
-        if disk.broken {
-            return Err(StorageError::fatal("simulated storage failure"));
-        }
         for write in writes {
             disk.append(write);
         }
-        Ok(Space { low: disk.full })
+        Ok(Space::default())
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
@@ -128,11 +113,17 @@ impl Disk {
     }
 
     fn restored(&self) -> Restored {
+        let tail: Vec<Entry> = self.from(0).cloned().collect();
+        let mut terms: Vec<LogId> = tail.iter().map(|entry| entry.position).collect();
+        terms.dedup_by_key(|position| position.term);
+        let memberships = tail.iter().filter(|entry| entry.membership().is_some());
         Restored {
             hard_state: self.hard_state,
             base: self.base.clone(),
-            tail: self.from(0).cloned().collect(),
-            ..Restored::default()
+            terms,
+            last: self.last(),
+            memberships: memberships.cloned().collect(),
+            tail,
         }
     }
 }

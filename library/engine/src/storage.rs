@@ -10,9 +10,7 @@ use crate::error::StorageError;
 
 /// The storage backend of a replica.
 ///
-/// A file-based write-ahead log is built in, and
-/// [`MemoryStorage`](crate::memory_storage::MemoryStorage) is available for tests. Implement this
-/// trait to use another backend.
+/// The write-ahead log is the only implementation outside tests.
 ///
 /// Only the log writer thread calls these methods. Other threads concurrently read entries through
 /// [`reader`](Self::reader) and access snapshots through [`snapshots`](Self::snapshots).
@@ -20,10 +18,6 @@ pub trait Storage: Send + 'static {
     /// Opens or creates the storage. This method is called once, before any other method.
     ///
     /// A new storage durably records the identity `new`. An existing storage returns its own.
-    ///
-    /// A new storage returns `Restored::default()`. If an existing storage returns the whole log in
-    /// [`tail`](Restored::tail), the only other fields it must set are the hard state and the base.
-    /// A replica refuses to start if the returned state is inconsistent.
     ///
     /// # Errors
     ///

@@ -22,7 +22,7 @@ fn builder() -> littleraft::Builder<Counter> {
     littleraft::Replica::builder(1)
         .members([(1, "")])
         .config(patient())
-        .storage(littleraft::storage::MemoryStorage::new())
+        .disk(littleraft::disk::MemoryDisk::new())
         .cluster(littleraft::transport::MemoryCluster::new().link(1))
 }
 

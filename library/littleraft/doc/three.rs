@@ -4,7 +4,7 @@ include!("counter.rs");
 
 use littleraft::membership::*;
 use littleraft::transport::*;
-use littleraft::storage::MemoryStorage;
+use littleraft::disk::MemoryDisk;
 use littleraft::*;
 
 #[allow(dead_code)]
@@ -13,7 +13,7 @@ fn three(hub: &MemoryCluster) -> [Replica<Counter>; 3] {
         Replica::builder(id)
             .members([(1, "one"), (2, "two"), (3, "three")])
             .config(patient())
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(hub.link(id))
             .start(Counter::default)
             .expect("replica should start")

@@ -54,6 +54,7 @@ pub struct Config {
     /// diverged is not repaired.
     ///
     /// Without self-healing, corruption stops the replica. It then also keeps no member file.
+    /// A durable state machine on a custom [disk](crate::Builder::disk) has no self-healing.
     pub self_healing: bool,
     /// The maximum number of repairs within 24 hours, after which corruption stops the replica.
     /// Defaults to 3. Repeated repairs are delayed by up to a minute.

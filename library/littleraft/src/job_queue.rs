@@ -72,7 +72,7 @@ impl JobQueue {
 
     fn work(&self) {
         while let Some(job) = self.next_job() {
-            // Catch panics, for example from a custom storage, so that the queue keeps its thread.
+            // Catch panics, for example from a custom disk, so that the queue keeps its thread.
             drop(catch_unwind(AssertUnwindSafe(job)));
         }
     }

@@ -59,14 +59,14 @@
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
 //! | Test a state machine | [`testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
-//! | Replace TCP or the write-ahead log | [`transport::Cluster`], [`storage::Storage`] |
+//! | Replace TCP or the file system | [`transport::Cluster`], [`disk::Disk`] |
 //!
 //! # Cargo features
 //!
 //! - `net` (default): the built-in TCP transport.
 //! - `tls`: mutual TLS for that transport, with the application's rustls crypto provider.
 //! - `tls-ring`: `tls` with `ring` as the provider, unless the application has installed another.
-//! - `testing`: conformance checks for state machines, storages and transports.
+//! - `testing`: conformance checks for state machines and transports.
 //!
 //! # Related crates
 //!
@@ -84,6 +84,7 @@
 #![warn(missing_debug_implementations)]
 
 pub mod config;
+pub mod disk;
 pub mod error;
 // The guides' samples are excerpts, so `testing/docs` checks them instead of `cargo test --doc`.
 #[cfg(all(doc, not(doctest)))]
@@ -94,7 +95,6 @@ pub mod membership;
 pub mod raw;
 pub mod request;
 pub mod status;
-pub mod storage;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod transport;
@@ -114,6 +114,7 @@ mod random;
 mod repair;
 mod replica;
 mod runtime;
+mod storage;
 mod transfer;
 mod witness;
 

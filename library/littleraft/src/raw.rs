@@ -5,7 +5,7 @@
 //! is stored on disk.
 
 pub use bytes::Bytes;
-pub use littleraft_core::{LeaderQuery, LogId};
+pub use littleraft_core::{Entry, EntryKind, LeaderQuery, LogId};
 pub use littleraft_engine::encoding::Encoding;
 pub use littleraft_engine::raw::{
     Durable, DurableStateMachine, InMemory, Kind, LibraryState, RawStateMachine, Snapshot, Stager,

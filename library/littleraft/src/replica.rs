@@ -271,7 +271,7 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// ```
     /// # use littleraft::transport::MemoryCluster;
-    /// # use littleraft::storage::MemoryStorage;
+    /// # use littleraft::disk::MemoryDisk;
     /// use littleraft::raw::{Bytes, LeaderQuery};
     /// use littleraft::{Context, Replica, StateMachine};
     ///
@@ -289,7 +289,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// }
     ///
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = Replica::builder(1).members([(1, "")]).storage(MemoryStorage::new())
+    /// # let replica = Replica::builder(1).members([(1, "")]).disk(MemoryDisk::new())
     /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
     /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
     /// # Ok(())

@@ -22,7 +22,7 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # use littleraft::Replica;
 /// # use littleraft::transport::MemoryCluster;
-/// # use littleraft::storage::MemoryStorage;
+/// # use littleraft::disk::MemoryDisk;
 /// # let hub = MemoryCluster::new();
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let mut config = littleraft::config::Config::default();
@@ -32,14 +32,14 @@ use littleraft_engine::raw::{Kind, RawStateMachine};
 ///     Replica::builder(id)
 ///         .members(members)
 ///         .config(config.clone())
-/// #       .storage(MemoryStorage::new()).cluster(hub.link(id))
+/// #       .disk(MemoryDisk::new()).cluster(hub.link(id))
 ///         .start(Counter::default)
 /// };
 /// let (first, second) = (start(1)?, start(2)?);
 /// let witness = Replica::builder(3)
 ///     .members(members)
 ///     .config(config)
-/// #   .storage(MemoryStorage::new()).cluster(hub.link(3))
+/// #   .disk(MemoryDisk::new()).cluster(hub.link(3))
 ///     .start_witness()?;
 /// assert_eq!(first.propose(1).wait()?, 1);
 /// second.stop().wait()?;

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use littleraft::error::StartError;
 use littleraft::internal::Repairer;
-use littleraft::membership::Member;
-use littleraft::storage::Identity;
+use littleraft::membership::{Identity, Member};
 use littleraft_wal::{RealDisk, Wal};
 
 use crate::RecoverError;

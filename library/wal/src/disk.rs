@@ -7,10 +7,15 @@ use std::sync::Arc;
 
 use crate::platform::OUT_OF_FILES;
 
-/// A file system. Paths are passed exactly as the caller built them.
+/// A file system. Paths are not normalized, so a file may be named by both a relative and an
+/// absolute path.
 ///
 /// Nothing is durable until it is synced: [`DiskFile::sync_data`] syncs a file's contents, and
 /// [`Disk::sync_dir`] syncs a directory's entries.
+///
+/// A wrapper around another disk should also forward [`free_bytes`](Self::free_bytes),
+/// [`device`](Self::device) and [`remove_dir`](Self::remove_dir), whose defaults cannot detect low
+/// space or mount points, and leave empty directories in place.
 pub trait Disk: Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     ///

@@ -17,6 +17,7 @@
 //! - `crash_recovery.rs` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
 //! - `snapshot/` stores snapshots, independently of the log.
+//! - `disk.rs` defines the file system, which `real_disk.rs` and `memory_disk/` implement.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 //! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
@@ -33,6 +34,7 @@ mod identity;
 mod log_state;
 mod maintenance;
 mod manifest;
+mod memory_disk;
 mod open;
 mod platform;
 mod reader;
@@ -52,6 +54,7 @@ pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
 pub use error::{AppendError, Corruption, OpenError, ReadError};
 pub use maintenance::Maintainer;
+pub use memory_disk::MemoryDisk;
 pub use open::{OfflineWal, RecoveredLog};
 pub use reader::Reader;
 pub use real_disk::RealDisk;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use littleraft::storage::Write;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_core::Write;
 use littleraft_launcher::client::Outcome;
 use littleraft_wal::{OfflineWal, Options, RealDisk};
 

@@ -3,8 +3,7 @@
 
 use std::io;
 
-use littleraft::raw::RawStateMachine;
-use littleraft::storage::Entry;
+use littleraft::raw::{Entry, RawStateMachine};
 use littleraft_tools::replay::Replay;
 
 use super::candidate::{Candidate, Choice};

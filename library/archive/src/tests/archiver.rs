@@ -11,7 +11,7 @@ fn leader_and_follower() -> [Replica<List>; 2] {
     let hub = MemoryCluster::new();
     let mut replicas = [1, 2].map(|id| {
         let builder = Replica::builder(id).members([(1, "1"), (2, "2")]);
-        let builder = builder.cluster(hub.link(id)).storage(MemoryStorage::new());
+        let builder = builder.cluster(hub.link(id)).disk(MemoryDisk::new());
         let started = builder.config(config()).start(List::default);
         started.expect("start")
     });
@@ -92,7 +92,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
 #[test]
 fn stop_retries_until_the_store_recovers() {
     let (store, archive) = archive();
-    let mut member = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
+    let mut member = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     member.archiver.drain_timeout = TIMEOUT;
     store.fail(Fault::Full);
     member.write("last");

@@ -33,7 +33,7 @@ impl Hosts {
         let builder = Replica::builder(id)
             .members([(1, "a:1"), (2, "b:1"), (3, "c:1")])
             .cluster(self.hub.link(id))
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .config(config())
             .observer(move |event| {
                 if let Event::Warning(text) = event {

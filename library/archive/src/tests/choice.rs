@@ -141,7 +141,7 @@ fn writer_replaces_lost_record_and_continues_its_timeline() {
 #[test]
 fn copy_does_not_supersede_origin_that_may_be_idle() {
     let (_, mut archive) = archive();
-    let original = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
+    let original = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     original.archive("data");
     end(original, &archive);
     let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);

@@ -63,7 +63,7 @@ fn clock_is_sampled_between_segments() {
     static IS_AHEAD: AtomicBool = AtomicBool::new(false);
     let (_, mut archive) = archive();
     archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
-    let _member = Member::start(alone().storage(MemoryStorage::new()), &archive, LAZY).flushed();
+    let _member = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     // The writer may run one more step after the flush returns, and that step could detect the
     // first jump.
     for (jumps, is_ahead) in [(1, true), (2, false)] {

@@ -227,7 +227,7 @@ fn snapshots_of_an_unchanged_state_are_skipped() {
         snapshot_interval,
         ..QUICK
     };
-    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, settings).flushed();
     let timeline = archive.contents().unwrap().0[0].id;
     let snapshots = || archive.bucket.snapshots(timeline).unwrap();
     member.archive("last");

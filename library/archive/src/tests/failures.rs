@@ -91,7 +91,7 @@ fn long_upload_survives_segment_failures() {
 fn store_without_conditional_writes_is_rejected() {
     let (store, archive) = archive();
     store.fail(Fault::Unconditional);
-    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, QUICK);
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, QUICK);
     let error = || member.archiver.status().error.unwrap_or_default();
     until("the error", || {
         error().contains("does not support conditional writes")

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use littleraft::config::Config;
+use littleraft::disk::MemoryDisk;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Builder, Context, Replica};
 use littleraft_engine::context::to_unix_nanos;
@@ -116,7 +116,7 @@ fn alone<M: RawStateMachine>() -> Builder<M> {
 impl Member {
     /// Starts a single-replica cluster, and waits until its archive is restorable.
     fn alone(archive: &Archive) -> Self {
-        Self::start(alone().storage(MemoryStorage::new()), archive, QUICK).flushed()
+        Self::start(alone().disk(MemoryDisk::new()), archive, QUICK).flushed()
     }
 
     fn start(builder: Builder<List>, archive: &Archive, settings: Settings) -> Self {

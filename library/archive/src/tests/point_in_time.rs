@@ -19,7 +19,7 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
         let builder = Replica::builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .config(config());
-        builder.cluster(hub.link(id)).storage(MemoryStorage::new())
+        builder.cluster(hub.link(id)).disk(MemoryDisk::new())
     });
     let three = Member::start_all(builders, &archive, settings);
     let leader = || {
@@ -130,7 +130,7 @@ fn idle_cluster_can_be_restored_to_the_present() {
         max_lag: Duration::from_secs(20),
         ..QUICK
     };
-    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, settings).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, settings).flushed();
     member.archive("one");
     // A reader reads the wall clock before each attempt.
     static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
@@ -170,7 +170,7 @@ fn last_writes_are_archived_on_stop() {
         max_lag: Duration::from_secs(3_600),
         ..QUICK
     };
-    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, seldom).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, seldom).flushed();
     member.write("last");
     member.stop();
     assert_eq!(

@@ -58,7 +58,7 @@ fn restore_and_write(archive: &Archive, target: RecoveryTarget<Fragile>) -> Vec<
 #[test]
 fn newest_archived_state_precedes_a_poison_entry() {
     let (_, archive) = archive();
-    let builder = alone().storage(MemoryStorage::new());
+    let builder = alone().disk(MemoryDisk::new());
     let replica = builder.start(Fragile::default).unwrap();
     let archiver = archive.write(&replica, QUICK).unwrap();
     replica.propose("before".into()).wait().unwrap();

@@ -13,7 +13,7 @@ fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
         snapshot_interval: Duration::ZERO,
         ..QUICK
     };
-    let member = Member::start(alone().storage(MemoryStorage::new()), &archive, often).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, often).flushed();
     let written = member.archive(&"three parts ".repeat(200));
     for _ in 0..2 {
         let last = member.archiver.status().last_snapshot.max(Some(written));

@@ -10,7 +10,7 @@ const SHORT: Settings = Settings {
 };
 
 fn start(archive: &Archive, settings: Settings) -> Member {
-    Member::start(alone().storage(MemoryStorage::new()), archive, settings).flushed()
+    Member::start(alone().disk(MemoryDisk::new()), archive, settings).flushed()
 }
 
 #[test]

@@ -165,7 +165,7 @@ impl Simulated {
         let (bucket, time, first) = (&self.archive.bucket, self.end.until, self.end.next());
         let state = self.state_at(time);
         let replica = alone()
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .start(move || Digest(state))
             .unwrap();
         let snapshot = replica.export_snapshot().wait().unwrap();

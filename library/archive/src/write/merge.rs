@@ -4,7 +4,7 @@
 //! contain it. Merging never deletes or overwrites a merged segment, so it can be interrupted at
 //! any point, and a former leader can run it concurrently with the current one.
 
-use littleraft::storage::Entry;
+use littleraft::raw::Entry;
 
 use crate::bucket::{Bucket, MergePolicy};
 use crate::chain::Fetcher;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use littleraft::error::ReadError;
-use littleraft::raw::{LogId, RawStateMachine};
-use littleraft::storage::Entry;
+use littleraft::raw::{Entry, LogId, RawStateMachine};
 
 use super::job::Job;
 use crate::clock::ClockSample;

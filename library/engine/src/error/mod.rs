@@ -230,7 +230,7 @@ fn list(ids: &[ReplicaId]) -> String {
     named.collect::<Vec<_>>().join(", ")
 }
 
-/// An error returned by a [`Storage`](crate::storage::Storage).
+/// An error from the write-ahead log or the snapshot files.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StorageError {

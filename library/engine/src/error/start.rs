@@ -56,7 +56,7 @@ pub enum StartError {
          or the cluster already has it"
     )]
     ExistingState,
-    /// The storage cannot be opened or used, or what it has stored is inconsistent.
+    /// The log or the snapshots cannot be opened or used.
     #[error("{0}{hint}", hint = hint(.0))]
     Storage(#[from] StorageError),
     /// The state machine could not be restored.

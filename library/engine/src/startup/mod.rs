@@ -3,4 +3,3 @@
 pub(crate) mod open_log;
 pub(crate) mod reconcile;
 pub(crate) mod start;
-pub(crate) mod validate;

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use littleraft_core::{Codec, Identity, LogId, Membership, SnapshotMeta, Write};
 
 use super::reconcile::reset_log;
-use super::validate;
 use crate::callback::read_only;
 use crate::error::{StartError, StopReason};
 use crate::raw::{Kind, RawStateMachine, Snapshot};
@@ -28,11 +27,9 @@ impl OpenLog {
     ///
     /// # Errors
     ///
-    /// Fails if the storage fails, is inconsistent, or has the data of another replica.
+    /// Fails if the storage fails, or has the data of another replica.
     pub fn open(mut storage: Box<dyn Storage>, new: &Identity) -> Result<Self, StartError> {
         let mut opened = storage.open(new)?;
-        validate::complete(&mut opened);
-        validate::check(&opened)?;
         let (identity, log) = (&mut opened.identity, &opened.restored);
         if identity.cluster == 0 && log.last == 0 {
             identity.replica = new.replica;

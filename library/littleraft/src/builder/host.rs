@@ -9,7 +9,7 @@ use littleraft_engine::join::Settings;
 use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{ApplierConfig, Engine, StartingReplica, Workers};
-use littleraft_wal::{Options, RealDisk};
+use littleraft_wal::Options;
 
 use super::Builder;
 use crate::clock;
@@ -50,9 +50,6 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
     }
 
     fn storage(&mut self) -> Box<dyn Storage> {
-        if let Some(storage) = self.settings.storage.take() {
-            return storage;
-        }
         let dir = self.settings.chosen_data_dir();
         let mut options = Options::default();
         if M::Kind::IS_WITNESS {
@@ -62,7 +59,7 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
             options.segment_bytes = bytes;
         }
         options.leaves_room = !M::Kind::IS_DURABLE && !M::Kind::IS_WITNESS;
-        Box::new(WalStorage::on(Arc::new(RealDisk), dir, options))
+        Box::new(WalStorage::on(self.settings.chosen_disk(), dir, options))
     }
 
     fn send(&mut self, address: &str, message: Box<Message>) {
@@ -111,11 +108,11 @@ impl<M: RawStateMachine> Host<M> for RealHost<M> {
 }
 
 impl<M: RawStateMachine> Builder<M> {
-    pub(super) fn stop_marker(&self) -> Option<StopMarker> {
-        (!self.has_custom_storage).then(|| StopMarker {
-            disk: Arc::new(RealDisk),
+    pub(super) fn stop_marker(&self) -> StopMarker {
+        StopMarker {
+            disk: self.chosen_disk(),
             dir: self.chosen_data_dir(),
-        })
+        }
     }
 
     pub(super) fn node_settings(&self, max_message_bytes: usize) -> Settings {

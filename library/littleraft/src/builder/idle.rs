@@ -26,7 +26,7 @@ impl<M: RawStateMachine> Builder<M> {
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let hub = littleraft::transport::MemoryCluster::new();
     /// # let builder = |id: u64| littleraft::Replica::builder(id).cluster(hub.link(id))
-    /// #     .storage(littleraft::storage::MemoryStorage::new());
+    /// #     .disk(littleraft::disk::MemoryDisk::new());
     /// let first = builder(1).idle("first:7001").start(Counter::default)?;
     /// let second = builder(2).idle("second:7001").start(Counter::default)?;
     /// first.initialize([(1, "first:7001"), (2, "second:7001")]).wait()?;

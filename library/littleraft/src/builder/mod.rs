@@ -19,7 +19,6 @@ use littleraft_engine::error::{StartError, StorageError};
 use littleraft_engine::event::{Event, Listener, Observer};
 use littleraft_engine::join::{BootstrapCheck, Mode};
 use littleraft_engine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
-use littleraft_engine::storage::Storage;
 #[cfg(feature = "net")]
 use littleraft_net::Tls;
 
@@ -72,9 +71,7 @@ pub struct Builder<M> {
     tls: Option<Tls>,
     timing: Timing,
     engine: EngineConfig,
-    /// The custom storage, until it is opened.
-    storage: Option<Box<dyn Storage>>,
-    has_custom_storage: bool,
+    custom_disk: Option<Arc<dyn Disk>>,
     cluster: Option<Arc<dyn Cluster>>,
     #[cfg(feature = "testing")]
     partition: Partition,
@@ -109,8 +106,7 @@ impl<M: RawStateMachine> Builder<M> {
             tls: None,
             timing: Timing::default(),
             engine: EngineConfig::default(),
-            storage: None,
-            has_custom_storage: false,
+            custom_disk: None,
             cluster: None,
             #[cfg(feature = "testing")]
             partition: Partition::default(),
@@ -277,13 +273,14 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Uses a custom [`Storage`] instead of the built-in write-ahead log.
+    /// Keeps the log, the snapshots and the member file on a custom [`Disk`], such as a
+    /// [`MemoryDisk`](crate::disk::MemoryDisk), instead of the local file system.
     ///
-    /// The replica then does not [repair](Config::self_healing) corruption, and logs a warning
-    /// about that at startup. It also has no member file.
-    pub fn storage(mut self, storage: impl Storage) -> Self {
-        self.storage = Some(Box::new(storage));
-        self.has_custom_storage = true;
+    /// A durable state machine still keeps its own files on the local file system. It therefore
+    /// requires an explicit [`data_dir`](Self::data_dir), and has no
+    /// [self-healing](Config::self_healing), because a repair could not move those files aside.
+    pub fn disk(mut self, disk: impl Disk) -> Self {
+        self.custom_disk = Some(Arc::new(disk));
         self
     }
 
@@ -366,7 +363,7 @@ impl<M: RawStateMachine> Builder<M> {
     ///
     /// # Errors
     /// Returns the same errors as [`start`](Self::start), and any error from `open`. With a custom
-    /// [`storage`](Self::storage), it also fails if [`data_dir`](Self::data_dir) is not set. If the
+    /// [`disk`](Self::disk), it also fails if [`data_dir`](Self::data_dir) is not set. If the
     /// state is not [empty](DurableStateMachine::is_empty) at the first start, the replica must
     /// [`import`](Self::import) it.
     pub fn start_durable(
@@ -376,7 +373,7 @@ impl<M: RawStateMachine> Builder<M> {
     where
         M: DurableStateMachine,
     {
-        if !self.has_data_dir() {
+        if self.custom_disk.is_some() && self.data_dir.is_none() {
             let text = "a durable state machine needs a directory; set `data_dir`";
             return Err(StartError::Config(text.into()));
         }
@@ -404,7 +401,8 @@ impl<M: RawStateMachine> Builder<M> {
         } else {
             tracing::warn!(
                 id = %self.id,
-                "self-healing is off or the storage is custom, so corruption is not repaired"
+                "corruption is not repaired, because self-healing is off or a durable state \
+                 machine is used with a custom disk"
             );
         }
         Driver::start(self, Box::new(factory))
@@ -489,8 +487,9 @@ impl<M: RawStateMachine> Builder<M> {
         chunk_bytes.min(max_message_bytes / 2)
     }
 
-    fn has_data_dir(&self) -> bool {
-        !self.has_custom_storage || self.data_dir.is_some()
+    fn chosen_disk(&self) -> Arc<dyn Disk> {
+        let disk = self.custom_disk.clone();
+        disk.unwrap_or_else(|| Arc::new(RealDisk))
     }
 
     fn chosen_data_dir(&self) -> PathBuf {

@@ -14,15 +14,16 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
-    /// Returns the paths and settings for repairs, which require the built-in storage.
+    /// Returns the paths and settings for repairs, which require all files to be on one disk.
     pub(super) fn plan_repairs(&self) -> Option<Repairer> {
-        if !self.config.self_healing || self.has_custom_storage {
+        let spans_disks = M::Kind::IS_DURABLE && self.custom_disk.is_some();
+        if !self.config.self_healing || spans_disks {
             return None;
         }
         Some(Repairer {
             state: M::Kind::IS_DURABLE.then(|| self.chosen_state_dir()),
             repairs_per_day: self.config.repairs_per_day,
-            ..Repairer::new(self.chosen_data_dir())
+            ..Repairer::on(self.chosen_disk(), self.chosen_data_dir())
         })
     }
 }

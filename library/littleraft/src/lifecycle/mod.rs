@@ -74,8 +74,7 @@ pub struct Node<M: RawStateMachine> {
     status: Arc<SharedStatus>,
     settings: Settings,
     repairer: Option<Repairer>,
-    /// Set if the replica uses the built-in storage.
-    stop_marker: Option<StopMarker>,
+    stop_marker: StopMarker,
     requests: Requests<M>,
     /// Whether each remedy was tried since an engine last started, so that a persistent error
     /// cannot cause an endless loop.
@@ -122,7 +121,7 @@ impl<M: RawStateMachine> Node<M> {
     pub fn new(
         settings: Settings,
         repairer: Option<Repairer>,
-        stop_marker: Option<StopMarker>,
+        stop_marker: StopMarker,
         status: Arc<SharedStatus>,
     ) -> Self {
         Self {
@@ -191,9 +190,7 @@ impl<M: RawStateMachine> Node<M> {
     /// Stops the engine, completes its requests, and begins a repair if the reason is corruption.
     pub fn stop_engine(&mut self, reason: StopReason) {
         self.status.engine_stopped(reason);
-        if let Some(marker) = &self.stop_marker {
-            marker.record(&self.stop_reason());
-        }
+        self.stop_marker.record(&self.stop_reason());
         let state = mem::replace(&mut self.state, State::Stopped);
         if let Some(found) = Corruption::of(&self.stop_reason()).filter(|_| self.repairer.is_some())
         {
@@ -242,7 +239,7 @@ impl<M: RawStateMachine> Node<M> {
     ) -> Result<Step, StartError> {
         // Detect an unmounted volume before the state machine creates its files.
         self.member_file()?;
-        self.stop_marker.iter().try_for_each(StopMarker::check)?;
+        self.stop_marker.check()?;
         let machine = machine.map_or_else(|| host.create_machine(), Ok);
         let machine = machine.map_err(|error| match error {
             StorageError::Corrupt(text) => StartError::CorruptState(text.to_string()),

@@ -1,6 +1,7 @@
 //! A node that receives arbitrary join messages, before and after it has entered a cluster.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,14 +16,15 @@ use littleraft_engine::error::{StartError, StorageError};
 use littleraft_engine::event::Observer;
 use littleraft_engine::identity::token_hash;
 use littleraft_engine::join::{Mode, Settings};
-use littleraft_engine::memory_storage::MemoryStorage;
 use littleraft_engine::raw::{InMemory, RawStateMachine};
 use littleraft_engine::storage::Storage;
 use littleraft_engine::{Context, Engine, EngineInput, StartingReplica, Workers};
+use littleraft_wal::{MemoryDisk, Options};
 
-use crate::lifecycle::{Host, Node, Step};
+use crate::lifecycle::{Host, Node, Step, StopMarker};
 use crate::repair::MemberFileWriter;
 use crate::status::shared::SharedStatus;
+use crate::storage::wal::WalStorage;
 
 const SECOND: u64 = 1_000_000_000;
 const CLUSTER: u64 = 9;
@@ -209,7 +211,8 @@ impl Host<Nothing> for TestHost {
         Ok(Nothing)
     }
     fn storage(&mut self) -> Box<dyn Storage> {
-        Box::new(MemoryStorage::new())
+        let disk = Arc::new(MemoryDisk::new());
+        Box::new(WalStorage::on(disk, "data", Options::default()).without_threads())
     }
     fn send(&mut self, _: &str, _: Box<Message>) {}
     fn create_engine(
@@ -258,8 +261,12 @@ fn run(values: &mut Values) -> Option<State> {
     };
     let observer = Observer::new(settings.id, Vec::new());
     let status = SharedStatus::new(settings.id, Timing::default(), observer, false);
+    let marker = StopMarker {
+        disk: Arc::new(MemoryDisk::new()),
+        dir: "data".into(),
+    };
     let (mut node, mut host) = (
-        Node::new(settings, None, None, status.into()),
+        Node::new(settings, None, marker, status.into()),
         TestHost::default(),
     );
     let mut inputs: Vec<EngineInput<Nothing>> = Vec::new();

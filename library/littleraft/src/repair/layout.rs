@@ -8,11 +8,11 @@ use littleraft_engine::error::StartError;
 use super::Repairer;
 
 impl Repairer {
-    /// Checks the layout on the real file system, before any file is created.
+    /// Checks the layout before any file is created.
     pub(crate) fn check_layout(&self) -> Result<(), StartError> {
         let is_new = !["lock", "identity"]
             .iter()
-            .any(|name| self.dir.join(name).exists());
+            .any(|name| self.disk.device(&self.dir.join(name)).is_some());
         if let Some(file) = self.foreign_inner_copy().filter(|_| is_new) {
             return Err(StartError::Config(format!(
                 "{} would be overwritten; move it, or give the replica its own `data_dir`",
@@ -45,7 +45,8 @@ impl Repairer {
     }
 }
 
-/// Returns the canonical form of a path that may not exist yet.
+/// Returns the canonical form of a path that may not exist yet. It uses the real file system,
+/// because a durable state machine is repaired only there.
 fn resolve(path: &Path) -> PathBuf {
     let path = path::absolute(path).unwrap_or_else(|_| path.into());
     let rebase = |base: &Path| {

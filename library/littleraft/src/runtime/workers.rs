@@ -22,7 +22,7 @@ use crate::clock::{self, coarse_uptime};
 
 /// The delay before a write to a full disk is retried.
 const RETRY_FULL: Duration = Duration::from_millis(200);
-/// The interval between two calls of [`Storage::maintain`](crate::storage::Storage::maintain).
+/// The interval between two calls of [`Storage::maintain`](storage::Storage::maintain).
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The reads among the work that the apply thread takes at once may run for this fraction of the
 /// timeout. The remaining ones are rejected if newer work is waiting, so that under overload no

@@ -1,11 +1,5 @@
-//! Traits for replacing the built-in write-ahead log.
+//! Adapts the write-ahead log to the engine's storage traits.
 
 mod maintenance;
 pub(crate) mod staging;
 pub(crate) mod wal;
-
-pub use littleraft_engine::memory_storage::MemoryStorage;
-pub use littleraft_engine::storage::{
-    Entry, EntryKind, HardState, Identity, LogReader, Opened, PartialSnapshot, Restored,
-    SnapshotFiles, SnapshotMeta, SnapshotSink, SnapshotStream, Space, Storage, Write,
-};

@@ -1,26 +1,15 @@
-//! Conformance checks for a [`StateMachine`](crate::StateMachine), a
-//! [`Storage`](crate::storage::Storage) or a [`Cluster`](crate::transport::Cluster). Each check
-//! returns the first requirement that is violated.
-//!
-//! ```
-//! use littleraft::testing;
-//! use littleraft::storage::MemoryStorage;
-//!
-//! let disk = MemoryStorage::new();
-//! testing::storage(|| disk.clone()).expect("storage should conform");
-//! ```
+//! Conformance checks for a [`StateMachine`](crate::StateMachine) or a
+//! [`Cluster`](crate::transport::Cluster). Each check returns the first violated requirement.
 
 mod cluster;
 mod replicas;
 mod state_machine;
-mod storage;
 
 use thiserror::Error;
 
 pub use crate::partition::Partition;
 pub use cluster::cluster;
 pub use state_machine::{durable_state_machine, state_machine};
-pub use storage::storage;
 
 /// A requirement that an implementation violates.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

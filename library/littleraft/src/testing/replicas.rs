@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use littleraft_core::ReplicaId;
 use littleraft_engine::Context;
-use littleraft_engine::memory_storage::MemoryStorage;
 use littleraft_engine::raw::{InMemory, RawStateMachine};
+use littleraft_wal::MemoryDisk;
 
 use super::{Violation, violation};
 use crate::builder::Builder;
@@ -38,7 +38,7 @@ pub(super) fn check<C: Cluster>(
             ..Config::default()
         };
         Replica::builder(id)
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(connect(ReplicaId(id)))
             .config(config)
     };

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
 use littleraft::membership::{MemberChange, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
-use littleraft_wal::{Disk, RealDisk};
 
 use super::store::{Mode, Store};
 use super::{

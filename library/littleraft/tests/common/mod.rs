@@ -3,10 +3,11 @@
 #![allow(dead_code, missing_docs)]
 
 pub mod durable;
+pub mod faulty_disk;
 pub mod filter;
 pub mod hosts;
+pub mod log;
 pub mod proxy;
-pub mod small_disk;
 pub mod store;
 pub mod straggler;
 
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use littleraft::config::{Config, Timing};
+use littleraft::disk::{Disk, MemoryDisk, RealDisk};
 use littleraft::error::{
     ChangeError, MembersError, ProposeError, StartError, Unavailable, UnknownCause,
 };
@@ -28,7 +30,6 @@ use littleraft::membership::{MemberChange, Membership, ReplicaId};
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::{Committed, ProposeOptions};
 use littleraft::status::State;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
@@ -238,7 +239,7 @@ impl Watchdog {
 /// An in-memory cluster whose replicas can be stopped and restarted.
 pub struct TestCluster {
     pub hub: MemoryCluster,
-    pub storages: Vec<MemoryStorage>,
+    pub disks: Vec<MemoryDisk>,
     pub replicas: Vec<Option<Replica<Journal>>>,
     /// This field must be dropped last.
     _watchdog: Watchdog,
@@ -268,7 +269,7 @@ impl TestCluster {
     ) -> Self {
         let mut cluster = Self {
             hub: MemoryCluster::new(),
-            storages: (0..count).map(|_| MemoryStorage::new()).collect(),
+            disks: (0..count).map(|_| MemoryDisk::new()).collect(),
             replicas: (0..count).map(|_| None).collect(),
             _watchdog: Watchdog::new(),
         };
@@ -293,9 +294,9 @@ impl TestCluster {
 
     pub fn builder(&self, id: u64) -> Builder<Journal> {
         test_builder::<Journal>(id)
-            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
+            .members((1..=self.disks.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
-            .storage(self.storages[id as usize - 1].clone())
+            .disk(self.disks[id as usize - 1].clone())
             .cluster(self.hub.link(id))
     }
 
@@ -407,7 +408,7 @@ pub fn response<R, E>(pending: littleraft::Pending<Committed<R>, E>) -> Result<R
     outcome(pending).map(|committed| committed.response)
 }
 
-/// Stops replicas, and waits until their storages and addresses can be used again.
+/// Stops replicas, and waits until their disks and addresses can be used again.
 pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
     let ends: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
     for end in ends {
@@ -457,7 +458,6 @@ pub fn members(count: u64) -> Vec<(u64, String)> {
 
 /// Overwrites part of a file in place.
 pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
-    use littleraft_wal::{Disk, RealDisk};
     let file = RealDisk.open(path).expect("file should exist");
     file.write_at(bytes, offset).expect("write should succeed");
 }

@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
-use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
+use littleraft::raw::{
+    self, Bytes, Encoding, Entry, EntryKind, LeaderQuery, LibraryState, LogId, Snapshot,
+};
 use littleraft::request::ProposeOptions;
-use littleraft::storage::{Entry, EntryKind, SnapshotMeta};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
-use littleraft_core::Codec;
+use littleraft_core::{Codec, SnapshotMeta};
 use littleraft_engine::{DigestCommand, Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@ use std::io;
 use std::sync::mpsc;
 
 use littleraft::config::Timing;
+use littleraft::disk::MemoryDisk;
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft::{Replica, testing};
 use tokio::net::TcpListener;
@@ -79,7 +79,7 @@ fn example_transport_reports_crashed_and_unreachable_peers() {
         let sender = sender.clone();
         let builder = Replica::builder(id)
             .members(members.clone())
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(service)
             .config(test_config(|config| config.timeout = TIMEOUT))
             .observer(move |event| {

@@ -4,29 +4,19 @@
 use std::cell::Cell;
 use std::io::{self, Read};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use littleraft::Context;
-use littleraft::error::StorageError;
-use littleraft::internal::WalStorage;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::storage::{
-    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
-};
 use littleraft::testing::{self, Violation};
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
 
-use crate::common::{Dir, Journal, members};
+use crate::common::{Journal, members};
 
 #[path = "conformance_kv.rs"]
 mod kv;
 
 #[test]
 fn built_in_implementations_pass() {
-    let memory = MemoryStorage::new();
-    testing::storage(|| memory.clone()).expect("memory storage should conform");
-    let dir = Dir::new("storage-suite");
-    testing::storage(|| WalStorage::new(&dir.0)).expect("WAL storage should conform");
     let hub = MemoryCluster::new();
     testing::cluster(["one", "two", "three"], |id| hub.link(id))
         .expect("memory transport should conform");
@@ -57,74 +47,6 @@ fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &st
         error.contains(requirement) && error.contains(found),
         "{error}"
     );
-}
-
-/// A storage with an injected bug.
-struct Wrong(MemoryStorage, Mistake);
-
-#[derive(Clone, Copy, PartialEq)]
-enum Mistake {
-    ForgetsVotes,
-    ForgetsCluster,
-    ForgetsFirstBase,
-    AppendsBackwards,
-}
-
-impl Storage for Wrong {
-    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
-        let mut opened = Storage::open(&mut self.0, new)?;
-        match self.1 {
-            Mistake::ForgetsVotes => opened.restored.hard_state.vote = None,
-            Mistake::ForgetsFirstBase if opened.restored.base.position.index == 0 => {
-                opened.restored.base = Default::default();
-            }
-            _ => {}
-        }
-        Ok(opened)
-    }
-    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        match self.1 {
-            Mistake::ForgetsCluster => Ok(()),
-            _ => self.0.set_identity(identity),
-        }
-    }
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        match self.1 {
-            Mistake::AppendsBackwards => {
-                let writes: Vec<Write> = writes.iter().rev().cloned().collect();
-                self.0.append(&writes)
-            }
-            _ => self.0.append(writes),
-        }
-    }
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.0.reader()
-    }
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.0.snapshots()
-    }
-}
-
-#[test]
-fn faulty_storage_is_detected() {
-    for (mistake, requirement, found) in [
-        (Mistake::ForgetsVotes, "survive a restart", "vote"),
-        (Mistake::ForgetsCluster, "`set_identity`", "cluster: 0"),
-        (
-            Mistake::ForgetsFirstBase,
-            "a base at index 0",
-            "members: []",
-        ),
-        (
-            Mistake::AppendsBackwards,
-            "applied in order",
-            "entries 1 to 5",
-        ),
-    ] {
-        let disk = MemoryStorage::new();
-        let checked = testing::storage(|| Wrong(disk.clone(), mistake));
-        assert_detected(checked, requirement, found);
-    }
 }
 
 /// A link that passes each message through a function, which may drop it.

@@ -101,7 +101,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     use littleraft::internal::WalStorage;
-    use littleraft::storage::{Identity, Storage, Write};
+    use littleraft_engine::storage::{Identity, Storage, Write};
 
     let dir = Dir::new("failed-write");
     let mut storage = WalStorage::new(dir.0.join("log")).without_threads();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{Campaign, Event, RaftEvent, State};
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
@@ -74,7 +74,7 @@ impl TestCluster {
             let builder = test_builder::<Sum>(id)
                 .members((1..=count).map(|id| (id, id.to_string())))
                 .timing(timing())
-                .storage(MemoryStorage::new())
+                .disk(MemoryDisk::new())
                 .cluster(hub.link(id))
                 .observer(hear)
                 .config(test_config(|config| {

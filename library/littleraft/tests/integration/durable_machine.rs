@@ -6,17 +6,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::Replica;
+use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::internal::WalStorage;
-use littleraft::membership::ReplicaId;
+use littleraft::membership::Identity;
 use littleraft::raw::{LogId, Stager};
 use littleraft::status::State;
-use littleraft::storage::{Identity, MemoryStorage, SnapshotMeta, Storage};
 use littleraft::transport::{Codec, MemoryCluster};
-use littleraft_core::{Config, Member, Membership, Now};
+use littleraft_core::{Config, Member, Membership, Now, SnapshotMeta};
 use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
 
 use crate::common::durable::{Counter, Disk};
+use crate::common::log::{is_compacted, offline_log};
 use crate::common::{
     Dir, Watchdog, await_entry, outcome, stop, test_builder, test_config, timing, until,
 };
@@ -25,7 +26,7 @@ use crate::common::{
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     let _watchdog = Watchdog::new();
     let hub = MemoryCluster::new();
-    let logs = [(); 3].map(|()| MemoryStorage::new());
+    let logs = [(); 3].map(|()| MemoryDisk::new());
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
         test_builder::<Counter>(id)
@@ -35,7 +36,7 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
                 config.retained_entries = Some(100);
                 config.cache_bytes = 1 << 20;
             }))
-            .storage(logs[id as usize - 1].clone())
+            .disk(logs[id as usize - 1].clone())
             .cluster(hub.link(id))
             .start_any(crate::common::prepared(Counter {
                 padding: 1_500_000,
@@ -48,9 +49,8 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     stop([third]);
     let leader = until("a leader", || {
         let leads = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
-        [&first, &second].into_iter().find(leads).map(Replica::id)
+        [&first, &second].into_iter().find(leads)
     });
-    let log = logs[leader.0 as usize - 1].reader();
     let mut total = 0;
     // The leader postpones compaction for one election timeout, in case the third replica still
     // needs the entries.
@@ -59,7 +59,7 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
             total += 1;
             assert_eq!(outcome(first.propose("+1".into())), Ok(total));
         }
-        log.entries(1, 1, 1).is_err().then_some(())
+        is_compacted(leader, 1).then_some(())
     });
     let third = start(3);
     let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
@@ -87,24 +87,14 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
     for replica in [&first, &second, &third] {
         assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(total));
     }
-    let cluster = third.status().cluster_id;
     stop([first, second, third]);
-    assert_eq!(snapshots_in(&logs[2], cluster), 0);
+    let snapshots = offline_log(logs[2].clone(), "little-raft-3").snapshots();
+    assert_eq!(snapshots.list().expect("listing should succeed"), []);
     let again = [start(1), start(2), start(3)];
     for replica in &again {
         let seen = outcome(replica.read(|counter| (counter.count, counter.applied_here)));
         assert_eq!(seen, Ok((total, 0)));
     }
-}
-
-fn snapshots_in(storage: &MemoryStorage, cluster: u64) -> usize {
-    let identity = Identity {
-        cluster,
-        replica: ReplicaId(3),
-        directory_id: 1,
-    };
-    let opened = Storage::open(&mut storage.clone(), &identity);
-    opened.expect("storage should open").snapshots.len()
 }
 
 /// A durable state machine restarts without snapshots.
@@ -117,13 +107,12 @@ fn durable_state_machine_restarts_after_compaction() {
             .members([(1, "")])
             .timing(timing())
             .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
-            .storage(WalStorage::new(&dir.0))
+            .data_dir(&dir.0)
             .cluster(MemoryCluster::new().link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
             .expect("replica should start")
     };
     let replica = start();
-    let cluster = replica.status().cluster_id;
     for total in 1..=50 {
         assert_eq!(
             outcome(replica.propose(vec![0; 100 << 10].into())),
@@ -135,17 +124,12 @@ fn durable_state_machine_restarts_after_compaction() {
     assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
-    let identity = Identity {
-        cluster,
-        replica: ReplicaId(1),
-        directory_id: 1,
-    };
-    let log = Storage::open(&mut WalStorage::new(&dir.0), &identity).expect("storage should open");
+    let log = offline_log(RealDisk, &dir.0);
     assert!(
-        log.restored.base.position.index > 1,
+        log.restored().base.position.index > 1,
         "the log was not compacted"
     );
-    assert!(log.snapshots.is_empty());
+    assert_eq!(log.snapshots().list().expect("listing should succeed"), []);
 }
 
 /// The log of a durable state machine retains 10,000 entries by default. These entries may take
@@ -153,12 +137,11 @@ fn durable_state_machine_restarts_after_compaction() {
 #[test]
 fn durable_state_machine_respects_retained_bytes() {
     let _watchdog = Watchdog::new();
-    let storage = MemoryStorage::new();
     let replica = test_builder::<Counter>(1)
         .members([(1, "")])
         .timing(timing())
         .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
-        .storage(storage.clone())
+        .disk(MemoryDisk::new())
         .cluster(MemoryCluster::new().link(1))
         .start_any(crate::common::prepared(Counter::open(&Disk::default())))
         .expect("replica should start");
@@ -166,13 +149,12 @@ fn durable_state_machine_respects_retained_bytes() {
     for total in 1..=50 {
         assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
     }
-    let log = storage.reader();
     let last = replica.status().last_index;
     until("the log is compacted", || {
-        log.entries(last - 32, last, 1).is_err().then_some(())
+        is_compacted(&replica, last - 32).then_some(())
     });
-    let tail = log.entries(last - 9, last, usize::MAX);
-    assert_eq!(tail.expect("recent entries should be retained").len(), 10);
+    let is_retained = |index| !is_compacted(&replica, index);
+    assert!((last - 9..=last).all(is_retained));
 }
 
 #[test]
@@ -183,7 +165,8 @@ fn state_ahead_of_its_own_log_is_corruption() {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
-            .storage(WalStorage::new(log))
+            .config(test_config(|config| config.self_healing = false))
+            .data_dir(log)
             .cluster(MemoryCluster::new().link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
     };
@@ -222,7 +205,7 @@ impl Stager for UnusedStager {
 /// may finish first.
 #[test]
 fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
-    let (storage, disk) = (MemoryStorage::new(), Disk::default());
+    let (dir, disk) = (Dir::new("durable-install"), Disk::default());
     let member = Member {
         directory_id: Some(1),
         ..Member::voter(1, "")
@@ -242,7 +225,7 @@ fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption()
     let start = || {
         let mut machine = Counter::open(&disk);
         machine.stager = Some(Arc::new(UnusedStager));
-        let (storage, now) = (Box::new(storage.clone()), Now::default());
+        let (storage, now) = (Box::new(WalStorage::new(&dir.0)), Now::default());
         let mut log = OpenLog::open(storage, &identity)?;
         if log.opened.identity.cluster == 0 {
             log.enter(1, &first)?;

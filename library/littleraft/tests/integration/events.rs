@@ -1,18 +1,16 @@
 //! Tests for the events that an observer receives, including the cause that each event reports.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft::config::Timing;
-use littleraft::error::{StopReason, StorageError};
+use littleraft::disk::MemoryDisk;
+use littleraft::error::StopReason;
 use littleraft::membership::MemberChange;
 use littleraft::status::{Campaign, Event, RaftEvent};
-use littleraft::storage::{
-    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
-};
 use littleraft::transport::MemoryCluster;
 
+use crate::common::faulty_disk::FaultyDisk;
 use crate::common::{
     Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
 };
@@ -111,50 +109,26 @@ fn panicking_observer_does_not_stop_replica() {
     stop(replicas);
 }
 
-/// A storage that reports a full disk while its flag is set.
-struct FillableStorage(MemoryStorage, Arc<AtomicBool>);
-
-impl Storage for FillableStorage {
-    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.0, new)
-    }
-    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        self.0.set_identity(identity)
-    }
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        if self.1.load(Ordering::SeqCst) {
-            Err(StorageError::no_space("not a byte is left"))
-        } else {
-            self.0.append(writes)
-        }
-    }
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.0.reader()
-    }
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.0.snapshots()
-    }
-}
-
 #[test]
 fn disk_full_and_disk_free_are_reported() {
-    let (_watchdog, events, full) = (
+    let (_watchdog, events, disk) = (
         Watchdog::new(),
         EventLog::default(),
-        Arc::new(AtomicBool::new(false)),
+        FaultyDisk::in_memory(),
     );
     let replica = test_builder::<Journal>(1)
         .members([(1, "one")])
-        .storage(FillableStorage(MemoryStorage::new(), full.clone()))
+        .disk(disk.clone())
         .cluster(MemoryCluster::new().link(1))
         .observer(events.listener(1))
         .start(Journal::default)
         .expect("replica should start");
     outcome(replica.propose("a".into())).expect("proposal should succeed");
-    full.store(true, Ordering::SeqCst);
-    let waits = replica.propose("b".into());
+    disk.fill();
+    // The command exceeds the preallocated segments.
+    let waits = replica.propose(vec![0; 3 << 20].into());
     events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
-    full.store(false, Ordering::SeqCst);
+    disk.free_space();
     events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
     outcome(waits).expect("proposal should succeed once there is space");
 }
@@ -165,7 +139,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
     let (events, hosts) = (EventLog::default(), members(2));
     let builder = |id| {
         test_builder(id)
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .observer(events.listener(id))
             .timing(Timing {
                 election: Duration::from_secs(100),
@@ -210,7 +184,7 @@ fn stopping_leader_notifies_its_followers() {
     let builder = |id| {
         let election = Duration::from_secs(100);
         test_builder(id)
-            .storage(MemoryStorage::new())
+            .disk(MemoryDisk::new())
             .cluster(hub.link(id))
             .observer(events.listener(id))
             .timing(Timing {

@@ -1,8 +1,8 @@
 //! Exports of applied entries.
 
 use littleraft::error::ReadError;
+use littleraft::raw::EntryKind;
 use littleraft::request::ProposeOptions;
-use littleraft::storage::EntryKind;
 
 use crate::common::{TestCluster, outcome, test_config, until};
 

@@ -4,16 +4,17 @@
 use std::io::{self, ErrorKind, Read};
 use std::sync::{Arc, Mutex};
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, StopReason, Unavailable};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::status::ApplyError;
-use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
+use crate::common::log::is_compacted;
 use crate::common::{Dir, Watchdog, outcome, stop, test_builder, test_config, timing, until};
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,7 +89,7 @@ impl DurableStateMachine for Faulty {
 /// The parts of a member that survive a restart.
 #[derive(Default)]
 struct Host {
-    log: MemoryStorage,
+    log: MemoryDisk,
     disk: Disk,
     fault: Fault,
 }
@@ -96,7 +97,7 @@ struct Host {
 impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
-        let builder = builder.timing(timing()).storage(self.log.clone());
+        let builder = builder.timing(timing()).disk(self.log.clone());
         builder.start_any(crate::common::prepared(machine)).unwrap()
     }
 
@@ -228,14 +229,13 @@ fn snapshot_is_restored_once_there_is_space() {
     let [first, second, third] = [1, 2, 3].map(start);
     assert_eq!(count(&third), 0);
     stop([third]);
-    let is_compacted = |host: &Host| host.log.reader().entries(1, 1, 1).is_err();
     let total = until("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
         let total = commands
             .into_iter()
             .map(|pending| outcome(pending).unwrap())
             .max();
-        total.filter(|_| hosts[..2].iter().all(is_compacted))
+        total.filter(|_| is_compacted(&first, 1) && is_compacted(&second, 1))
     });
     hosts[2]
         .fault

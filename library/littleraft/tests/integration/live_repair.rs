@@ -8,13 +8,13 @@ use std::time::Duration;
 use std::{fs, mem};
 
 use littleraft::config::Config;
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
 use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::status::State;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Builder, Context, Replica};
 
@@ -576,10 +576,10 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
 }
 
 #[test]
-fn durable_state_machine_with_a_custom_storage_needs_a_data_directory() {
+fn durable_state_machine_with_a_custom_disk_needs_a_data_directory() {
     let builder = test_builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
     let started = builder
-        .storage(MemoryStorage::new())
+        .disk(MemoryDisk::new())
         .start_durable(|dir| Tally::open(dir, &Arc::default()))
         .and_then(await_start);
     assert!(

@@ -13,7 +13,7 @@ mod conformance;
 mod conformance_suites;
 mod copied_directories;
 mod corruption;
-mod custom_storage;
+mod custom_disk;
 mod digest_upgrades;
 mod digests;
 mod distant_members;

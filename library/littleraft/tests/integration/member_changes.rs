@@ -1,11 +1,12 @@
 //! Membership changes through the public API.
 
 use littleraft::Replica;
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{MembersError, StopReason};
 use littleraft::membership::{MemberChange, Membership};
-use littleraft::storage::{MemoryStorage, Storage};
 
 use crate::common::hosts::{Hosts, await_healthy, await_status};
+use crate::common::log::stored_entry;
 use crate::common::{
     Dir, Journal, TestCluster, await_start, members, outcome, reduce_voters, stop, test_builder,
     timing, until,
@@ -18,7 +19,7 @@ fn voters(membership: &Membership) -> Vec<u64> {
 /// Starts a new replica, which becomes a member once it is added.
 fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
     let builder = test_builder(id).idle(id);
-    let builder = builder.storage(MemoryStorage::new()).timing(timing());
+    let builder = builder.disk(MemoryDisk::new()).timing(timing());
     let builder = builder.cluster(test_cluster.hub.link(id));
     builder
         .start(Journal::default)
@@ -26,9 +27,9 @@ fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
 }
 
 /// Returns all memberships in a log, in order.
-fn history(storage: &MemoryStorage) -> Vec<Membership> {
-    let log = storage.reader();
-    let entries = (1..).map_while(|index| log.entries(index, index, usize::MAX).ok()?.pop());
+fn history(replica: &Replica<Journal>) -> Vec<Membership> {
+    let entry = |index| stored_entry(replica, index).expect("log should be complete");
+    let entries = (1..=replica.status().last_index).map(entry);
     entries.filter_map(|entry| entry.membership()).collect()
 }
 
@@ -49,7 +50,7 @@ fn replacement_swaps_voters_in_one_step() {
     let membership = test_cluster.at(old).status().membership();
     assert_eq!(membership.member(old.into()), None);
     outcome(new.propose("on".into())).expect("proposal should succeed");
-    for members in history(&test_cluster.storages[leader as usize - 1]) {
+    for members in history(test_cluster.at(leader)) {
         let count = voters(&members).len();
         assert!(
             members.is_joint() || count == 3,

@@ -6,8 +6,8 @@ use littleraft::Builder;
 use littleraft::error::{ProposeError, TransferError};
 use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
-use littleraft::storage::Storage;
 
+use crate::common::log::is_compacted;
 use crate::common::{Journal, TestCluster, outcome, response, test_config, until};
 
 #[test]
@@ -144,7 +144,6 @@ fn snapshot_transfer_respects_rate_limit() {
     let straggler = cluster.follower();
     cluster.kill(straggler);
     let leader = cluster.leader();
-    let log = cluster.storages[leader as usize - 1].reader();
     let mut count = 0;
     // The leader postpones compaction for one election timeout, in case the lagging replica still
     // needs the entries.
@@ -152,7 +151,7 @@ fn snapshot_transfer_respects_rate_limit() {
         count += 1;
         let command = format!("{count:0>4000}");
         outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
-        (count >= 100 && log.entries(10, 10, 1).is_err()).then_some(())
+        (count >= 100 && is_compacted(cluster.at(leader), 10)).then_some(())
     });
     let started_at = Instant::now();
     cluster.start_with(straggler, Journal::default(), slowly);

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 
 use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, test_builder, timing};
@@ -57,7 +57,7 @@ fn command_without_leader_times_out() {
 fn stop_completes_all_pending_operations() {
     let _watchdog = Watchdog::new();
     let alone = test_builder(1).members([(1, "1"), (2, "2")]);
-    let alone = alone.storage(MemoryStorage::new()).timing(timing());
+    let alone = alone.disk(MemoryDisk::new()).timing(timing());
     let replica = alone.cluster(MemoryCluster::new().link(1));
     let replica = replica
         .start(Journal::default)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use littleraft::config::Timing;
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{
     ProposeError, ReadError, StartError, StopReason, Unavailable, UnknownCause,
 };
@@ -16,7 +17,6 @@ use littleraft::raw::{
 };
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
@@ -115,7 +115,7 @@ fn builder<M: RawStateMachine>(hub: &MemoryCluster, id: u64, size: u64) -> Build
     test_builder(id)
         .members((1..=size).map(|id| (id, id.to_string())))
         .timing(timing())
-        .storage(MemoryStorage::new())
+        .disk(MemoryDisk::new())
         .cluster(hub.link(id))
 }
 

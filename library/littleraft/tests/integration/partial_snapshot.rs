@@ -3,8 +3,8 @@
 use littleraft::internal::WalStorage;
 use littleraft::membership::{MemberId, ReplicaId, Witness};
 use littleraft::raw::{Bytes, LogId, Snapshot};
-use littleraft::storage::{Identity, SnapshotMeta, Storage};
 use littleraft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
+use littleraft_engine::storage::{Identity, SnapshotMeta, Storage};
 use littleraft_engine::{EngineInput, FileWork, FileWorker, FullSnapshot};
 
 const AT: LogId = LogId { term: 1, index: 5 };

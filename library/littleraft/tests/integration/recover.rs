@@ -4,17 +4,18 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use littleraft::Replica;
-use littleraft::internal::WalStorage;
+use littleraft::disk::RealDisk;
 use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
 use littleraft::status::State;
-use littleraft::storage::{Identity, Opened, SnapshotMeta, Storage};
 use littleraft::transport::Codec;
+use littleraft_core::SnapshotMeta;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::Hosts;
+use crate::common::log::offline_log;
 use crate::common::store::{Mode, total};
 use crate::common::{
     Dir, Journal, Watchdog, await_entry, copy_dir, members, outcome, stop, test_builder,
@@ -223,37 +224,19 @@ fn recovery_commits_uncommitted_entries() {
     assert_eq!(commands(&alone), ["sure", "perhaps"]);
 }
 
-fn open(at: &Dir, id: u64) -> (WalStorage, Opened) {
-    let cluster = inspect_cluster(dir(at, id))
-        .expect("inspection should succeed")
-        .cluster;
-    let identity = Identity {
-        cluster,
-        replica: ReplicaId(id),
-        directory_id: 1,
-    };
-    let mut storage = WalStorage::new(dir(at, id));
-    let opened = storage.open(&identity).expect("storage should open");
-    (storage, opened)
-}
-
 /// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
 /// after receiving it. Returns the position of the snapshot.
 fn receive(at: &Dir, from: u64, to: u64) -> LogId {
-    let (sender, opened) = open(at, from);
-    let (receiver, _) = open(at, to);
-    let base = opened.snapshots.last().expect("a snapshot should exist");
-    let mut stream = sender
-        .snapshots()
-        .open(base.position)
-        .expect("snapshot should open");
-    let mut sink = receiver
-        .snapshots()
-        .create(base)
-        .expect("write should succeed");
-    io::copy(&mut stream, &mut sink).expect("write should succeed");
-    sink.finish().expect("write should succeed");
-    base.position
+    let [sender, receiver] = [from, to].map(|id| offline_log(RealDisk, dir(at, id)).snapshots());
+    let newest = sender
+        .newest(LogId::default())
+        .expect("read should succeed");
+    let mut reader = newest.snapshot.expect("a snapshot should exist");
+    let mut bytes = Vec::new();
+    io::copy(&mut reader, &mut bytes).expect("read should succeed");
+    let mut writer = receiver.begin(reader.base()).expect("write should succeed");
+    writer.write(&bytes).expect("write should succeed");
+    writer.finish().expect("write should succeed").position
 }
 
 /// A replica can crash after it has durably stored a received snapshot, but before it has reset its

@@ -3,9 +3,9 @@
 use std::fs;
 
 use littleraft::config::Timing;
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{JoinRejection, StartError, StopReason};
 use littleraft::membership::MemberChange;
-use littleraft::storage::MemoryStorage;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_rejection, await_stop, await_voters, commands, compact,
@@ -56,11 +56,11 @@ fn first_proposal_of_a_wiped_member_succeeds() {
 }
 
 #[test]
-fn wiped_member_rejoins_with_a_custom_storage_and_without_self_healing() {
+fn wiped_member_rejoins_with_a_custom_disk_and_without_self_healing() {
     let mut cluster = TestCluster::with_elections(3, |builder| builder);
     assert_eq!(outcome(cluster.at(1).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
-    cluster.storages[2] = MemoryStorage::new();
+    cluster.disks[2] = MemoryDisk::new();
     cluster.start_with(3, Journal::default(), |builder| {
         builder.config(test_config(|config| config.self_healing = false))
     });

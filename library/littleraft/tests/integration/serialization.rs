@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver};
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::raw::Encoding;
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::common::{TIMEOUT, outcome, stop, test_builder, test_config, timing};
 
-fn builder<M: StateMachine>(storage: &MemoryStorage) -> Builder<M> {
+fn builder<M: StateMachine>(disk: &MemoryDisk) -> Builder<M> {
     let builder = test_builder(1).members([(1, "")]).timing(timing());
     builder
-        .storage(storage.clone())
+        .disk(disk.clone())
         .cluster(MemoryCluster::new().link(1))
 }
 
@@ -46,7 +46,7 @@ struct Post {
 
 #[test]
 fn undecodable_command_is_rejected() {
-    let replica = builder(&MemoryStorage::new())
+    let replica = builder(&MemoryDisk::new())
         .start(|| List(Vec::new()))
         .unwrap();
     match outcome(replica.propose(Post::default())) {
@@ -67,12 +67,12 @@ fn tagged_enum_with_an_address_survives_log_and_snapshot() {
     let up = Service::Up {
         at: "127.0.0.1:80".parse().unwrap(),
     };
-    let storage = MemoryStorage::new();
-    let replica = builder(&storage).start(|| List(Vec::new())).unwrap();
+    let disk = MemoryDisk::new();
+    let replica = builder(&disk).start(|| List(Vec::new())).unwrap();
     outcome(replica.propose(up.clone())).unwrap();
     outcome(replica.take_snapshot()).unwrap();
     stop([replica]);
-    let replica = builder(&storage).start(|| List(Vec::new())).unwrap();
+    let replica = builder(&disk).start(|| List(Vec::new())).unwrap();
     assert_eq!(outcome(replica.read(|list| list.0.clone())), Ok(vec![up]));
 }
 
@@ -139,10 +139,10 @@ const DEFECTS: [(Defect, &str); 4] = [
 #[test]
 fn failed_snapshot_keeps_the_log() {
     for (defect, expected) in DEFECTS {
-        let storage = MemoryStorage::new();
+        let disk = MemoryDisk::new();
         let start = || {
             let builder =
-                builder(&storage).config(test_config(|config| config.retained_entries = Some(0)));
+                builder(&disk).config(test_config(|config| config.retained_entries = Some(0)));
             builder.start(Fragile::<true>::default).unwrap()
         };
         let replica = start();
@@ -161,9 +161,9 @@ fn failed_snapshot_keeps_the_log() {
 }
 
 /// Starts a replica that takes a snapshot after every batch, and returns its warnings.
-fn snapshotting(storage: &MemoryStorage) -> (Replica<Fragile<true>>, Receiver<String>) {
+fn snapshotting(disk: &MemoryDisk) -> (Replica<Fragile<true>>, Receiver<String>) {
     let (sender, warnings) = mpsc::channel();
-    let builder = builder(storage).config(test_config(|config| config.snapshot_entries = 1));
+    let builder = builder(disk).config(test_config(|config| config.snapshot_entries = 1));
     let builder = builder.observer(move |event| {
         if let Event::Warning(text) = event {
             // The receiver is gone if the test has ended.
@@ -176,19 +176,19 @@ fn snapshotting(storage: &MemoryStorage) -> (Replica<Fragile<true>>, Receiver<St
 #[test]
 fn failed_automatic_snapshot_is_reported() {
     for (defect, expected) in DEFECTS {
-        let storage = MemoryStorage::new();
-        let (replica, warnings) = snapshotting(&storage);
+        let disk = MemoryDisk::new();
+        let (replica, warnings) = snapshotting(&disk);
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
         while !warnings.recv_timeout(TIMEOUT).unwrap().contains(expected) {}
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
         assert_eq!(outcome(replica.stop()), Ok(()));
-        assert_eq!(outcome(snapshotting(&storage).0.propose(None)), Ok(3));
+        assert_eq!(outcome(snapshotting(&disk).0.propose(None)), Ok(3));
     }
 }
 
 #[test]
 fn opting_out_skips_only_the_decoding() {
-    let replica = builder(&MemoryStorage::new())
+    let replica = builder(&MemoryDisk::new())
         .start(Fragile::<false>::default)
         .unwrap();
     for (defect, _) in DEFECTS {
@@ -214,9 +214,7 @@ fn unserializable_response_fails_only_the_retry() {
         }
     }
 
-    let replica = builder(&MemoryStorage::new())
-        .start(Counter::default)
-        .unwrap();
+    let replica = builder(&MemoryDisk::new()).start(Counter::default).unwrap();
     let mut session = outcome(replica.register_session()).unwrap();
     for is_encodable in [false, true] {
         let options = ProposeOptions::new().request_id(session.next_request_id());
@@ -234,7 +232,7 @@ fn unserializable_response_fails_only_the_retry() {
 
 #[test]
 fn undecodable_initial_state_is_rejected_at_the_start() {
-    let started = builder(&MemoryStorage::new()).start(|| List(vec![Post::default()]));
+    let started = builder(&MemoryDisk::new()).start(|| List(vec![Post::default()]));
     let error = started.unwrap_err().to_string();
     assert!(error.contains("missing field `tags`"), "{error}");
 }

@@ -2,10 +2,10 @@
 
 use std::io::{self, Read};
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::ProposeError;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId, Session};
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
@@ -59,11 +59,11 @@ fn p56_retry_on_any_replica_returns_original_response() {
 #[test]
 fn p56_durable_state_machine_persists_sessions() {
     let _watchdog = Watchdog::new();
-    let (hub, storage, disk) = (MemoryCluster::new(), MemoryStorage::new(), Disk::default());
+    let (hub, log, disk) = (MemoryCluster::new(), MemoryDisk::new(), Disk::default());
     let start = || {
         test_builder::<Counter>(1)
             .members([(1, "")])
-            .storage(storage.clone())
+            .disk(log.clone())
             .cluster(hub.link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
             .expect("replica should start")
@@ -112,7 +112,7 @@ fn sessions_require_a_response_encoding() {
     let _watchdog = Watchdog::new();
     let replica = test_builder::<Mute>(1)
         .members([(1, "")])
-        .storage(MemoryStorage::new())
+        .disk(MemoryDisk::new())
         .cluster(MemoryCluster::new().link(1))
         .start(|| Mute)
         .expect("replica should start");

@@ -7,7 +7,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, test_builder, until};
-use littleraft::storage::MemoryStorage;
+use littleraft::disk::MemoryDisk;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
@@ -76,7 +76,7 @@ fn panic_in_transport_start_reaches_caller() {
     let _watchdog = Watchdog::new();
     let builder = test_builder::<Journal>(1)
         .members([(1, "")])
-        .storage(MemoryStorage::new())
+        .disk(MemoryDisk::new())
         .cluster(Unstartable);
     let started = catch_unwind(AssertUnwindSafe(|| builder.start(Journal::default)));
     let panic = started.expect_err("panic should propagate");

@@ -11,8 +11,8 @@ use crate::common::{
     until,
 };
 use littleraft::Replica;
+use littleraft::disk::MemoryDisk;
 use littleraft::status::State;
-use littleraft::storage::MemoryStorage;
 
 const BYTES_PER_SECOND: u32 = 10_000_000 / 8;
 /// One entry takes longer than an election timeout.
@@ -38,7 +38,7 @@ fn replicate_over_slow_links() -> Result<(), String> {
             let builder = test_builder::<Journal>(*id)
                 .members(public.clone())
                 .listen(address)
-                .storage(MemoryStorage::new())
+                .disk(MemoryDisk::new())
                 .timing(timing())
                 .config(test_config(|config| config.timeout = Duration::MAX));
             builder

@@ -9,8 +9,8 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::common::durable::{Counter, Disk};
+use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{FIRST, Hosts, commands, propose, read};
-use crate::common::small_disk::SmallDisk;
 use crate::common::{Journal, outcome, overwrite, stop, until};
 
 const MIB: u64 = 1 << 20;
@@ -32,8 +32,8 @@ fn value() -> String {
     "x".repeat(VALUE_BYTES as usize)
 }
 
-fn start_values(hosts: &Hosts, disk: &SmallDisk) -> Replica<Values> {
-    let builder = hosts.initial(1, 1).storage(disk.storage::<Values>());
+fn start_values(hosts: &Hosts, disk: &FaultyDisk) -> Replica<Values> {
+    let builder = hosts.initial(1, 1).disk(disk.clone());
     hosts.track(builder.start(Values::default).unwrap())
 }
 
@@ -43,12 +43,12 @@ fn put(replica: &Replica<Values>, key: u64) {
     });
 }
 
-fn journal_on(hosts: &Hosts, disk: &SmallDisk) -> Builder<Journal> {
-    hosts.initial(1, 1).storage(disk.storage::<Journal>())
+fn journal_on(hosts: &Hosts, disk: &FaultyDisk) -> Builder<Journal> {
+    hosts.initial(1, 1).disk(disk.clone())
 }
 
-fn with_two_snapshots(hosts: &Hosts) -> (Replica<Journal>, SmallDisk) {
-    let disk = SmallDisk::new(hosts.data(1), 30 * MIB);
+fn with_two_snapshots(hosts: &Hosts) -> (Replica<Journal>, FaultyDisk) {
+    let disk = FaultyDisk::limited(hosts.data(1), 30 * MIB);
     let replica = hosts.start(journal_on(hosts, &disk));
     for command in [FIRST, "second"] {
         propose(&replica, command);
@@ -62,7 +62,7 @@ fn with_two_snapshots(hosts: &Hosts) -> (Replica<Journal>, SmallDisk) {
 fn state_of_constant_size_never_fills_the_disk() {
     for (keys, capacity) in [(1, 12 * MIB), (32, 40 * MIB)] {
         let hosts = Hosts::new();
-        let disk = SmallDisk::new(hosts.data(1), capacity);
+        let disk = FaultyDisk::limited(hosts.data(1), capacity);
         let replica = start_values(&hosts, &disk);
         (0..2 * capacity / VALUE_BYTES).for_each(|number| put(&replica, number % keys));
         stop([replica]);
@@ -76,7 +76,7 @@ fn state_of_constant_size_never_fills_the_disk() {
 #[test]
 fn writes_during_a_slow_snapshot_leave_room_for_it() {
     let hosts = Hosts::new();
-    let disk = SmallDisk::new(hosts.data(1), 32 * MIB);
+    let disk = FaultyDisk::limited(hosts.data(1), 32 * MIB);
     let replica = start_values(&hosts, &disk);
     let stall = disk.snapshot_gate.lock();
     let options = ProposeOptions::new().timeout(Duration::from_secs(1));
@@ -92,7 +92,7 @@ fn writes_during_a_slow_snapshot_leave_room_for_it() {
 #[test]
 fn write_that_finds_the_disk_full_frees_space() {
     let hosts = Hosts::new();
-    let disk = SmallDisk::new(hosts.data(1), 100 * MIB);
+    let disk = FaultyDisk::limited(hosts.data(1), 100 * MIB);
     let replica = start_values(&hosts, &disk);
     (0..40).for_each(|_| put(&replica, 0));
     outcome(replica.take_snapshot()).unwrap();
@@ -104,11 +104,11 @@ fn write_that_finds_the_disk_full_frees_space() {
 #[test]
 fn durable_state_is_synced_before_its_log_fills_the_disk() {
     let hosts = Hosts::new();
-    let disk = SmallDisk::new(hosts.data(1), 30 * MIB);
+    let disk = FaultyDisk::limited(hosts.data(1), 30 * MIB);
     let state = Disk::default();
     let start = || {
         let state = state.clone();
-        let builder = hosts.initial(1, 1).storage(disk.storage::<Counter>());
+        let builder = hosts.initial(1, 1).disk(disk.clone());
         hosts.track(
             builder
                 .start_any(move || Counter::buffered(&state))

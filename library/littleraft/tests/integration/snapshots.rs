@@ -4,12 +4,13 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use littleraft::disk::MemoryDisk;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
-use littleraft::storage::{MemoryStorage, Storage};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
 
 use crate::common::hosts::await_status;
+use crate::common::log::is_compacted;
 use crate::common::{Watchdog, outcome, prepared, stop, test_builder, test_config, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
@@ -66,18 +67,18 @@ impl Snapshot for Counter {
     }
 }
 
-fn alone(storage: &MemoryStorage) -> Builder<Counter> {
+fn alone(disk: &MemoryDisk) -> Builder<Counter> {
     test_builder::<Counter>(1)
         .members([(1, "")])
-        .storage(storage.clone())
+        .disk(disk.clone())
         .cluster(MemoryCluster::new().link(1))
 }
 
 #[test]
 fn commands_are_applied_while_snapshot_is_written() {
     let _watchdog = Watchdog::new();
-    let (machine, storage) = (Counter::default(), MemoryStorage::new());
-    let builder = alone(&storage).config(test_config(|config| config.snapshot_entries = 10));
+    let (machine, disk) = (Counter::default(), MemoryDisk::new());
+    let builder = alone(&disk).config(test_config(|config| config.snapshot_entries = 10));
     let replica = builder
         .start(crate::common::prepared(machine.clone()))
         .expect("replica should start");
@@ -95,12 +96,11 @@ fn commands_are_applied_while_snapshot_is_written() {
     );
 
     machine.may_write.store(true, Ordering::SeqCst);
-    let log = storage.reader();
     until("two snapshots are saved and the log is compacted", || {
-        log.entries(1, 1, 1).is_err().then_some(())
+        is_compacted(&replica, 1).then_some(())
     });
     stop([replica]);
-    let replica = alone(&storage).start(Counter::default);
+    let replica = alone(&disk).start(Counter::default);
     let replica = replica.expect("replica should start");
     assert_eq!(outcome(replica.propose("+1".into())), Ok(101));
 }
@@ -110,7 +110,7 @@ fn snapshot_is_triggered_by_log_size() {
     let _watchdog = Watchdog::new();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = alone(&MemoryStorage::new()).config(test_config(|config| {
+    let builder = alone(&MemoryDisk::new()).config(test_config(|config| {
         config.snapshot_bytes = 100_000..=100_000
     }));
     let replica = builder
@@ -133,7 +133,7 @@ fn snapshots_resume_after_a_failure() {
         fails_next_write: Arc::new(true.into()),
         ..Counter::default()
     };
-    let replica = alone(&MemoryStorage::new())
+    let replica = alone(&MemoryDisk::new())
         .start(prepared(counter))
         .expect("replica should start");
     assert_eq!(outcome(replica.propose(Bytes::new())), Ok(1));

@@ -5,54 +5,21 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft::error::StorageError;
-use littleraft::storage::{
-    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
-};
 use littleraft::transport::MemoryCluster;
 
+use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{await_status, commands};
 use crate::common::{
     Journal, TestCluster, assert_proposal_times_out, outcome, prepared, test_builder, until,
 };
 
-/// A storage whose appends block while the test holds the lock.
-#[derive(Clone, Default)]
-struct GatedStorage {
-    storage: MemoryStorage,
-    gate: Arc<Mutex<()>>,
-}
-
-impl Storage for GatedStorage {
-    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
-        Storage::open(&mut self.storage, new)
-    }
-
-    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        self.storage.set_identity(identity)
-    }
-
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        drop(self.gate.lock());
-        self.storage.append(writes)
-    }
-
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.storage.reader()
-    }
-
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.storage.snapshots()
-    }
-}
-
-/// Returns a cluster of three and the gates of its storages, starting with the leader's.
+/// Returns a cluster of three and the gates of its disks, starting with the leader's.
 fn gated_cluster() -> (TestCluster, Vec<Arc<Mutex<()>>>) {
     let gates = RefCell::new(Vec::new());
     let cluster = TestCluster::with(3, |builder| {
-        let storage = GatedStorage::default();
-        gates.borrow_mut().push(storage.gate.clone());
-        builder.storage(storage)
+        let disk = FaultyDisk::in_memory();
+        gates.borrow_mut().push(disk.gate_appends());
+        builder.disk(disk)
     });
     for replica in cluster.running() {
         assert!(commands(replica).is_empty());
@@ -97,10 +64,11 @@ fn slow_batches_are_applied_in_order() {
         ..Journal::default()
     };
     let (stuck, is_stuck) = (journal.stuck.clone(), journal.is_stuck.clone());
-    let storage = GatedStorage::default();
+    let disk = FaultyDisk::in_memory();
+    let gate = disk.gate_appends();
     let replica = test_builder(1)
         .members([(1, "")])
-        .storage(storage.clone())
+        .disk(disk.clone())
         .cluster(MemoryCluster::new().link(1))
         .start(prepared(journal))
         .expect("replica should start");
@@ -113,7 +81,7 @@ fn slow_batches_are_applied_in_order() {
     for _ in 0..3 {
         let last =
             await_status(&replica, |status| status.committed == status.last_index).last_index;
-        let stall = storage.gate.lock();
+        let stall = gate.lock();
         writes.extend(["first", "slow", "last"].map(|command| replica.propose(command.into())));
         await_status(&replica, |status| status.last_index > last);
         drop(stall);

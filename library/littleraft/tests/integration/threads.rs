@@ -1,6 +1,7 @@
 //! Panics, blocking calls, reentrancy and overload on a replica's threads.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -8,15 +9,16 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use littleraft::config::Timing;
+use littleraft::disk::{Disk, MemoryDisk};
 use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
 use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
 
+use crate::common::faulty_disk::FaultyDisk;
 use crate::common::{
     Journal, TIMEOUT, TestCluster, check_term, check_without_stall, outcome, test_builder,
     test_config, timing, until,
@@ -29,7 +31,7 @@ fn slow_command_does_not_cause_election() {
 
 fn apply_slow_command() -> Result<(), String> {
     let mut test_cluster = TestCluster::new(0);
-    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
     test_cluster.replicas = vec![None, None, None];
     for id in 1..=3 {
         let machine = Journal {
@@ -154,7 +156,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
-        .storage(MemoryStorage::new())
+        .disk(MemoryDisk::new())
         .cluster(test_cluster.hub.link(1))
         .start(crate::common::prepared(machine))
         .expect("replica should start");
@@ -352,20 +354,28 @@ fn forwarded_proposals_each_get_their_own_response() {
 
 #[test]
 fn p60_full_disk_rejects_proposals_and_recovers() {
-    let test_cluster = TestCluster::new(1);
-    assert_eq!(outcome(test_cluster.at(1).propose("1".into())), Ok(1));
-    test_cluster.storages[0].set_full(true);
-    outcome(test_cluster.at(1).propose("2".into()))
+    let disk = FaultyDisk::in_memory();
+    let test_cluster = TestCluster::with(1, |builder| builder.disk(disk.clone()));
+    let replica = test_cluster.at(1);
+    assert_eq!(outcome(replica.propose("1".into())), Ok(1));
+    until("the second segment is preallocated", || {
+        disk.device(Path::new("little-raft-1/0000000000000002.wal"))
+    });
+    disk.fill();
+    let mut count = outcome(replica.propose(vec![0; 1 << 20].into()))
         .expect("the entry should fit in the reserved space");
+    // The log detects the full disk in the background, when it preallocates the third segment.
+    let error = until("a proposal is rejected", || {
+        let result = outcome(replica.propose("3".into()));
+        count += usize::from(result.is_ok());
+        result.err()
+    });
+    assert_eq!(error, Unavailable::DiskFull.into());
     assert_eq!(
-        outcome(test_cluster.at(1).propose("3".into())),
-        Err(Unavailable::DiskFull.into())
+        outcome(replica.read(|journal| journal.commands.len())),
+        Ok(count)
     );
-    assert_eq!(
-        outcome(test_cluster.at(1).read(|journal| journal.commands.len())),
-        Ok(2)
-    );
-    test_cluster.storages[0].set_full(false);
+    disk.free_space();
     until("proposals succeed again", || {
         outcome(test_cluster.at(1).propose("4".into())).ok()
     });
@@ -373,9 +383,10 @@ fn p60_full_disk_rejects_proposals_and_recovers() {
 
 #[test]
 fn log_failure_stops_replica_with_reason() {
-    let test_cluster = TestCluster::new(1);
+    let disk = FaultyDisk::in_memory();
+    let test_cluster = TestCluster::with(1, |builder| builder.disk(disk.clone()));
     assert_eq!(outcome(test_cluster.at(1).propose("1".into())), Ok(1));
-    test_cluster.storages[0].fail();
+    disk.fail_appends();
     assert_eq!(
         outcome(test_cluster.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
@@ -388,16 +399,16 @@ fn log_failure_stops_replica_with_reason() {
 #[test]
 fn failed_append_on_log_thread_stops_replica() {
     let test_cluster = TestCluster::new(0);
-    let storage = MemoryStorage::new();
+    let disk = FaultyDisk::in_memory();
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
-        .storage(storage.clone())
+        .disk(disk.clone())
         .cluster(test_cluster.hub.link(1))
         .start(Journal::default)
         .expect("replica should start");
     assert_eq!(outcome(replica.propose("1".into())), Ok(1));
-    storage.fail();
+    disk.fail_appends();
     let lost = outcome(replica.propose("2".into()));
     assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until("the replica stops", || replica.status().stopped);
@@ -572,7 +583,7 @@ impl Cluster for Recording {
 #[test]
 fn messages_are_sent_in_order() {
     let mut test_cluster = TestCluster::new(0);
-    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
     test_cluster.replicas = vec![None, None, None];
     let all = [(); 3].map(|()| Arc::new(Mutex::new(BTreeMap::new())));
     for (id, numbers) in (1..=3).zip(&all) {
@@ -622,15 +633,15 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
 
 fn write_with_stuck_follower() -> Result<(), String> {
     let mut test_cluster = TestCluster::new(0);
-    test_cluster.storages = (0..3).map(|_| MemoryStorage::new()).collect();
+    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
     test_cluster.replicas = vec![None, None, None];
     let machines = [(); 3].map(|()| Journal::default());
     let switches = [0, 1, 2].map(|i: usize| machines[i].stuck.clone());
     let signs = [0, 1, 2].map(|i: usize| machines[i].is_stuck.clone());
-    let disks = test_cluster.storages.clone();
+    let disks = test_cluster.disks.clone();
     for (id, machine) in (1..=3).zip(machines) {
         let disk = disks[id as usize - 1].clone();
-        test_cluster.start_with(id, machine, |builder| builder.storage(disk.clone()));
+        test_cluster.start_with(id, machine, |builder| builder.disk(disk.clone()));
     }
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let stuck = &switches[follower as usize - 1];

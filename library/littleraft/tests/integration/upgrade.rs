@@ -2,9 +2,9 @@
 
 use std::io;
 
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, Unavailable};
 use littleraft::status::State;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ impl StateMachine for New {
 
 struct Cluster {
     hub: MemoryCluster,
-    storages: Vec<MemoryStorage>,
+    disks: Vec<MemoryDisk>,
     _watchdog: Watchdog,
 }
 
@@ -58,16 +58,16 @@ impl Cluster {
     fn new(size: u64) -> Self {
         Self {
             hub: MemoryCluster::new(),
-            storages: (0..size).map(|_| MemoryStorage::new()).collect(),
+            disks: (0..size).map(|_| MemoryDisk::new()).collect(),
             _watchdog: Watchdog::new(),
         }
     }
 
     fn start<M: StateMachine + Default>(&self, id: u64) -> Replica<M> {
         test_builder(id)
-            .members((1..=self.storages.len() as u64).map(|id| (id, id.to_string())))
+            .members((1..=self.disks.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
-            .storage(self.storages[id as usize - 1].clone())
+            .disk(self.disks[id as usize - 1].clone())
             .cluster(self.hub.link(id))
             .start(M::default)
             .unwrap()

@@ -2,25 +2,22 @@
 //! operations that a witness rejects.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use littleraft::error::{
-    ChangeError, JoinRejection, MembersError, StartError, StorageError, TransferError,
-};
-use littleraft::internal::WalStorage;
+use littleraft::disk::{MemoryDisk, RealDisk};
+use littleraft::error::{ChangeError, JoinRejection, MembersError, StartError, TransferError};
 use littleraft::membership::{MemberChange, ReplicaId, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
-use littleraft::storage::{
-    Identity, LogReader, MemoryStorage, Opened, SnapshotFiles, Space, Storage, Write,
-};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
-use littleraft_core::{HardState, LogId, Member, Membership, SnapshotMeta};
+use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
+use littleraft_wal::{Options, Wal};
 
 use crate::common::hosts::await_rejection;
+use crate::common::log::stored_indices;
 use crate::common::{
     Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, reduce_voters,
     stop, test_builder, test_config, timing, until,
@@ -73,59 +70,10 @@ fn follows(witness: &Replica<Witness>, leader: u64) {
     });
 }
 
-/// A storage whose log the test can read while the replica is running.
-struct ReadableStorage {
-    log: WalStorage,
-    reader: Arc<OnceLock<Arc<dyn LogReader>>>,
-}
-
-impl Storage for ReadableStorage {
-    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
-        let opened = self.log.open(new)?;
-        let _ = self.reader.set(self.log.reader());
-        Ok(opened)
-    }
-    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        self.log.set_identity(identity)
-    }
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        self.log.append(writes)
-    }
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.log.reader()
-    }
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.log.snapshots()
-    }
-}
-
-struct Watched {
-    replica: Replica<Witness>,
-    reader: Arc<dyn LogReader>,
-}
-
-impl Watched {
-    fn start(members: &[(u64, String)], dir: &Path) -> Self {
-        let reader = Arc::new(OnceLock::new());
-        let log = WalStorage::new(dir.join(WITNESS.to_string()));
-        let seen = reader.clone();
-        let builder =
-            described(WITNESS, members, dir).storage(ReadableStorage { log, reader: seen });
-        let replica = builder.start_witness().expect("witness should start");
-        await_entry(&replica);
-        let reader = reader.get().expect("storage should be open").clone();
-        Self { replica, reader }
-    }
-
-    fn has(&self, index: u64) -> bool {
-        self.reader.entries(index, index, 0).is_ok()
-    }
-
-    fn drops(&self, index: u64) {
-        until("the witness discards the entry", || {
-            (!self.has(index)).then_some(())
-        });
-    }
+fn await_discard(dir: &Path, index: u64) {
+    until("the witness discards the entry", || {
+        (*stored_indices(dir).start() > index).then_some(())
+    });
 }
 
 #[test]
@@ -134,28 +82,33 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     let dir = Dir::new("witness");
     let members = members(3);
     let (first, second) = (full(1, &members, &dir.0), full(2, &members, &dir.0));
-    let witness = Watched::start(&members, &dir.0);
-    assert!(witness.replica.status().is_witness() && !first.status().is_witness());
+    let witness_dir = dir.0.join(WITNESS.to_string());
+    let start_witness = || await_start(witness(&members, &dir.0)).expect("witness should start");
+    let witness = start_witness();
+    assert!(witness.status().is_witness() && !first.status().is_witness());
     propose(&first, 50);
     await_entry(&second);
     let settled = first.status().committed;
-    witness.drops(settled);
+    await_discard(&witness_dir, settled);
 
     stop([first]);
     leads(&second);
-    follows(&witness.replica, 2);
+    follows(&witness, 2);
     let begin = second.status().last_index;
     propose(&second, 50);
     // The witness keeps all entries that only one full replica has, even across a restart.
-    let kept = |witness: &Watched| (begin + 1..=begin + 50).all(|index| witness.has(index));
-    assert!(kept(&witness));
-    outcome(witness.replica.stop()).expect("witness should stop cleanly");
-    let witness = Watched::start(&members, &dir.0);
-    follows(&witness.replica, 2);
-    assert!(kept(&witness));
+    let has_entries = || {
+        let stored = stored_indices(&witness_dir);
+        (begin + 1..=begin + 50).all(|index| stored.contains(&index))
+    };
+    assert!(has_entries());
+    outcome(witness.stop()).expect("witness should stop cleanly");
+    let witness = start_witness();
+    follows(&witness, 2);
+    assert!(has_entries());
 
     let first = full(1, &members, &dir.0);
-    witness.drops(begin + 50);
+    await_discard(&witness_dir, begin + 50);
     assert_eq!(commands(&first).len(), 100);
     assert_eq!(commands(&first), commands(&second));
 }
@@ -206,7 +159,7 @@ fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
             config.witnesses = vec![WITNESS.into()]
         }))
         .timing(timing());
-    builder.storage(MemoryStorage::new()).cluster(hub.link(id))
+    builder.disk(MemoryDisk::new()).cluster(hub.link(id))
 }
 
 /// Some committed entries are stored only on the witness and the failed leader. The surviving full
@@ -228,7 +181,7 @@ fn witness_supplies_entries_that_only_it_has() {
 
 fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
     let joiner = test_builder(id).idle(id).timing(timing());
-    let joiner = joiner.storage(MemoryStorage::new());
+    let joiner = joiner.disk(MemoryDisk::new());
     joiner.cluster(cluster.hub.link(id))
 }
 
@@ -286,7 +239,7 @@ fn inconsistent_witness_settings_are_rejected() {
     let three = |id| test_builder::<Journal>(id).members((1..=3).map(|id| (id, id.to_string())));
     let in_memory = |builder: Builder<Journal>| {
         let hub = MemoryCluster::new();
-        builder.storage(MemoryStorage::new()).cluster(hub.link(1))
+        builder.disk(MemoryDisk::new()).cluster(hub.link(1))
     };
     let start = |builder| {
         in_memory(builder)
@@ -427,9 +380,9 @@ fn witness_starts_with_membership_of_former_replica() {
         base: Some(Box::new(base)),
         entries: [].into(),
     };
-    let mut log = WalStorage::new(&dir.0);
-    log.open(&identity).expect("storage should open");
-    log.append(&[write]).expect("append should succeed");
+    let opened = Wal::open(Arc::new(RealDisk), &dir.0, Options::default(), &identity);
+    let (mut log, _) = opened.expect("log should open");
+    log.append(&[&write]).expect("append should succeed");
     drop(log);
     test_builder(WITNESS)
         .idle(WITNESS)

@@ -8,10 +8,10 @@ use std::time::Duration;
 use littleraft::error::{StartError, StorageError};
 use littleraft::internal::{Host, MemberFileWriter, Node, SharedStatus, Step, StopMarker};
 use littleraft::raw::RawStateMachine;
-use littleraft::storage::Storage;
 use littleraft_core::{Config, Member, Message, Now, ReplicaId, SnapshotMeta};
 use littleraft_engine::event::Observer;
 use littleraft_engine::join::{Mode, Settings};
+use littleraft_engine::storage::Storage;
 use littleraft_engine::{
     Corruption, Engine, EngineConfig, EngineInput, StartingReplica, Workers, persisted_meta,
 };
@@ -195,7 +195,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let observer = Observer::new(ReplicaId(id), Vec::new());
         let status = SharedStatus::new(ReplicaId(id), self.timing, observer, repairer.is_some());
         let status = Arc::new(status);
-        let marker = Some(self.stop_marker(id));
+        let marker = self.stop_marker(id);
         if self.hosts[&id].setup.is_witness {
             AnyNode::Witness(Box::new(Node::new(settings, repairer, marker, status)))
         } else {

@@ -6,15 +6,12 @@
 //! the restart.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::config::Config;
 use littleraft::error::ProposeError;
-use littleraft::internal::WalStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Pending, Replica};
-use littleraft_wal::Options;
 
 use super::disk::{Failure, SimDisk};
 use super::histogram::Histogram;
@@ -25,15 +22,14 @@ const UNDER_WAY: usize = 64;
 const FLUSH_TIME: Duration = Duration::from_micros(200);
 
 fn start(disk: &SimDisk) -> Replica<Histogram> {
-    let options = Options {
-        segment_bytes: 32 << 10,
-        ..Options::default()
-    };
     let mut config = Config::default();
     config.snapshot_entries = 1000;
+    config.segment_bytes = Some(32 << 10);
+    config.self_healing = false;
     Replica::builder(1)
         .members([(1, "")])
-        .storage(WalStorage::on(Arc::new(disk.clone()), "replica", options))
+        .disk(disk.clone())
+        .data_dir("replica")
         .cluster(MemoryCluster::new().link(1))
         .config(config)
         .start(Histogram::default)

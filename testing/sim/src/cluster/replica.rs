@@ -13,12 +13,11 @@ use littleraft::internal::{Node, WalStorage};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Campaign, Event, RaftEvent, State};
-use littleraft::storage::{SnapshotFiles, SnapshotMeta, Storage, Write};
 use littleraft::transport::Message;
 use littleraft_core::message::SnapshotOutcome;
-use littleraft_core::{Codec, Entry, Input, MemberId, Now, Raft};
+use littleraft_core::{Codec, Entry, Input, MemberId, Now, Raft, SnapshotMeta, Write};
 use littleraft_engine::join::Mode;
-use littleraft_engine::storage::save;
+use littleraft_engine::storage::{SnapshotFiles, Storage, save};
 use littleraft_engine::{
     Applier, ApplierConfig, ApplyWork, ChunkReader, Corruption, Engine, EngineConfig, EngineInput,
     FileWork, FileWorker, FullSnapshot, LogWork, LogWriter, ReadTask, SnapshotJob, SnapshotLabel,

@@ -1,11 +1,11 @@
-//! Three in-process Little Raft replicas with the built-in in-memory transport and storage.
+//! Three in-process Little Raft replicas with the built-in in-memory transport and disk.
 
 use std::io::{self, Read};
 use std::time::Duration;
 
+use littleraft::disk::MemoryDisk;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::State;
-use littleraft::storage::MemoryStorage;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
@@ -22,7 +22,7 @@ impl Group {
         let replicas = (1..=3u64).map(|id| {
             Replica::<Machine>::builder(id)
                 .members((1..=3u64).map(|id| (id, id.to_string())))
-                .storage(MemoryStorage::new())
+                .disk(MemoryDisk::new())
                 .cluster(hub.link(id))
                 .start(|| Machine(0))
                 .expect("replica should start")

@@ -6,7 +6,7 @@ mod releases;
 use std::collections::BTreeMap;
 use std::thread;
 
-use littleraft::storage::MemoryStorage;
+use littleraft::disk::MemoryDisk;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 
@@ -238,7 +238,7 @@ impl<C: Release> Drop for Replicas<C> {
 
 struct Cluster {
     hub: MemoryCluster,
-    storages: [MemoryStorage; 3],
+    disks: [MemoryDisk; 3],
     takes_snapshots: bool,
     /// The amounts of the acknowledged commands, and the index of the last one.
     amounts: Vec<u64>,
@@ -249,7 +249,7 @@ impl Cluster {
     fn new(takes_snapshots: bool) -> Self {
         Self {
             hub: MemoryCluster::new(),
-            storages: [(); 3].map(|()| MemoryStorage::new()),
+            disks: [(); 3].map(|()| MemoryDisk::new()),
             takes_snapshots,
             amounts: Vec::new(),
             last_index: 0,
@@ -304,7 +304,7 @@ impl Cluster {
         test_builder(id)
             .members((1..=3).map(|id| (id, id.to_string())))
             .timing(short_timing())
-            .storage(self.storages[id as usize - 1].clone())
+            .disk(self.disks[id as usize - 1].clone())
             .cluster(self.hub.link(id))
             .start(move || Account {
                 balance,

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use littleraft::membership::Membership;
 use littleraft::raw::LogId;
-use littleraft::storage::{SnapshotMeta, Write};
-use littleraft_core::MemberId;
+use littleraft_core::{MemberId, SnapshotMeta, Write};
 
 use super::Step;
 use super::committed::Committed;

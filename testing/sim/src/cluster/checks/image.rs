@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use littleraft::error::StorageError;
 use littleraft::membership::Membership;
 use littleraft::raw::LogId;
-use littleraft::storage::{LogReader, Opened, SnapshotFiles, SnapshotMeta, Space, Storage, Write};
-use littleraft_core::{HardState, Identity, Restored};
+use littleraft_core::{HardState, Identity, Restored, SnapshotMeta, Write};
+use littleraft_engine::storage::{LogReader, Opened, SnapshotFiles, Space, Storage};
 
 use super::restart::ExpectedContent;
 

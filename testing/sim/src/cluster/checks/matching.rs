@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use bytes::BytesMut;
 use littleraft::raw::LogId;
 use littleraft::status::State;
-use littleraft::storage::Write;
-use littleraft_core::{Codec, Entry};
+use littleraft_core::{Codec, Entry, Write};
 
 use super::Step;
 use super::image::LogImage;

@@ -17,9 +17,8 @@ mod witnesses;
 
 use std::collections::BTreeMap;
 
-use littleraft::storage::Write;
 use littleraft::transport::Message;
-use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId};
+use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId, Write};
 
 use self::changes::Changes;
 use self::committed::Committed;

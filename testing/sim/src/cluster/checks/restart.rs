@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 
 use littleraft::raw::LogId;
-use littleraft::storage::{SnapshotMeta, Write};
-use littleraft_core::{Entry, Restored};
+use littleraft_core::{Entry, Restored, SnapshotMeta, Write};
 
 use super::image::LogImage;
 

@@ -1,0 +1,58 @@
+//! Inspects the log of a running or stopped replica.
+
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::sync::Arc;
+
+use littleraft::Replica;
+use littleraft::disk::{Disk, MemoryDisk, RealDisk};
+use littleraft::error::ReadError;
+use littleraft::raw::{Entry, RawStateMachine};
+use littleraft_wal::{OfflineWal, Options};
+
+use super::{outcome, until};
+
+/// Waits until the entry at `index` is applied, and returns it unless it has been compacted.
+pub fn stored_entry<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> Option<Entry> {
+    until("the entry is applied", || {
+        match outcome(replica.export_entries(index, 1)) {
+            Ok(entries) => entries.into_iter().next().map(Some),
+            Err(ReadError::Compacted { .. }) => Some(None),
+            Err(error) => panic!("cannot read the log: {error}"),
+        }
+    })
+}
+
+/// Waits until the entry at `index` is applied, and returns whether it has been compacted.
+pub fn is_compacted<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> bool {
+    stored_entry(replica, index).is_none()
+}
+
+/// Returns the indices of all entries in a running replica's directory, even unapplied ones.
+pub fn stored_indices(dir: &Path) -> RangeInclusive<u64> {
+    let copy = until("a consistent copy of the log", || {
+        let disk = Arc::new(copy_log(dir).ok()?);
+        OfflineWal::read(disk, dir, Options::default()).ok()?
+    });
+    copy.restored().base.position.index + 1..=copy.restored().last
+}
+
+fn copy_log(dir: &Path) -> io::Result<MemoryDisk> {
+    let copy = MemoryDisk::new();
+    copy.create_dir(dir)?;
+    for name in RealDisk.list(dir)? {
+        if name == "identity" || name == "manifest" || name.ends_with(".wal") {
+            let path = dir.join(name);
+            copy.replace_file(&path, &std::fs::read(&path)?)?;
+        }
+    }
+    Ok(copy)
+}
+
+/// Reads the data directory of a stopped replica.
+pub fn offline_log(disk: impl Disk, dir: impl AsRef<Path>) -> OfflineWal {
+    OfflineWal::read(Arc::new(disk), dir.as_ref(), Options::default())
+        .expect("log should be intact")
+        .expect("log should exist")
+}

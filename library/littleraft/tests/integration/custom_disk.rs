@@ -1,0 +1,109 @@
+//! Replicas whose files are on a custom disk.
+
+use std::path::Path;
+
+use littleraft::Builder;
+use littleraft::disk::{Disk, MemoryDisk};
+use littleraft::error::{StartError, StorageError};
+use littleraft::raw::RawStateMachine;
+use littleraft::transport::MemoryCluster;
+
+use crate::common::durable::{self, Counter};
+use crate::common::faulty_disk::FaultyDisk;
+use crate::common::hosts::{FIRST, await_healthy, commands};
+use crate::common::{
+    Dir, Journal, TestCluster, Watchdog, await_entry, outcome, stop, test_builder, timing,
+};
+
+fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
+    let builder = test_builder(1).members([(1, "")]).disk(disk);
+    builder.cluster(MemoryCluster::new().link(1))
+}
+
+#[test]
+fn replica_restarts_on_a_memory_disk_without_real_files() {
+    let (_watchdog, disk) = (Watchdog::new(), MemoryDisk::new());
+    for count in 1..=2 {
+        let replica = alone(disk.clone()).start(Journal::default).unwrap();
+        assert_eq!(outcome(replica.propose(FIRST.into())), Ok(count));
+        stop([replica]);
+    }
+    assert!(!Path::new("little-raft-1").exists());
+}
+
+#[test]
+fn stopped_replica_closes_its_files() {
+    let (_watchdog, disk) = (Watchdog::new(), FaultyDisk::in_memory());
+    let replica = alone(disk.clone()).start(Journal::default).unwrap();
+    assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
+    assert_ne!(disk.open_files(), 0);
+    outcome(replica.stop()).expect("replica should stop cleanly");
+    assert_eq!(disk.open_files(), 0);
+}
+
+#[test]
+fn layout_is_checked_on_the_custom_disk() {
+    let (_watchdog, disk) = (Watchdog::new(), MemoryDisk::new());
+    let start = || alone(disk.clone()).data_dir("data").start(Journal::default);
+    let file = Path::new("data/members");
+    disk.create_dir(Path::new("data")).unwrap();
+    disk.replace_file(file, b"application data").unwrap();
+    assert!(matches!(start(), Err(StartError::Config(_))));
+
+    // In the directory of an existing replica, such a file is a corrupt member file.
+    disk.remove(file).unwrap();
+    stop([start().unwrap()]);
+    disk.replace_file(file, b"corrupt").unwrap();
+    start().expect("replica should restart");
+}
+
+#[test]
+fn stop_marker_is_read_from_the_custom_disk() {
+    let disk = MemoryDisk::new();
+    disk.create_dir(Path::new("data")).unwrap();
+    disk.replace_file(Path::new("data/diverged"), b"5").unwrap();
+    let started = alone(disk).data_dir("data").start(Journal::default);
+    assert!(
+        matches!(started, Err(StartError::Blocked { .. })),
+        "{started:?}"
+    );
+}
+
+#[test]
+fn in_memory_state_machine_is_repaired() {
+    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    assert_eq!(outcome(cluster.at(3).propose(FIRST.into())), Ok(1));
+    cluster.kill(3);
+    let manifest = Path::new("little-raft-3/manifest");
+    cluster.disks[2].replace_file(manifest, b"corrupt").unwrap();
+    let third = cluster.builder(3).start(Journal::default).unwrap();
+    await_healthy(&third);
+    assert!(third.status().repair.is_some());
+    assert_eq!(commands(&third), [FIRST]);
+}
+
+#[test]
+fn durable_state_machine_is_not_repaired() {
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("custom-disk"));
+    let (hub, disk) = (MemoryCluster::new(), MemoryDisk::new());
+    let start = |id: u64| {
+        test_builder(id)
+            .members([(1, "1"), (2, "2"), (3, "3")])
+            .timing(timing())
+            .data_dir(dir.0.join(id.to_string()))
+            .disk(disk.clone())
+            .cluster(hub.link(id))
+            .start_durable(|_| Ok(Counter::open(&durable::Disk::default())))
+    };
+    let [_first, _second, third] = [1, 2, 3].map(|id| start(id).unwrap());
+    await_entry(&third);
+    stop([third]);
+    let manifest = dir.0.join("3/manifest");
+    assert!(dir.0.join("3/state").is_dir() && !manifest.exists());
+    disk.replace_file(&manifest, b"corrupt").unwrap();
+    let started = start(3);
+    assert!(
+        matches!(started, Err(StartError::Storage(StorageError::Corrupt(_)))),
+        "{started:?}"
+    );
+}

@@ -1,0 +1,111 @@
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use crate::{Disk, MemoryDisk, maintenance};
+
+fn path(text: &str) -> &Path {
+    Path::new(text)
+}
+
+fn error_kind<T>(result: io::Result<T>) -> Option<ErrorKind> {
+    result.err().map(|error| error.kind())
+}
+
+/// Returns a disk on which `dir/file` contains `data`.
+fn disk_with_file() -> io::Result<MemoryDisk> {
+    let disk = MemoryDisk::new();
+    disk.create_dir(path("dir"))?;
+    disk.replace_file(path("dir/file"), b"data")?;
+    Ok(disk)
+}
+
+#[test]
+fn equivalent_paths_name_the_same_file() -> io::Result<()> {
+    let disk = disk_with_file()?;
+    let absolute = std::path::absolute("dir/file")?;
+    for name in [path("./dir//file"), path("dir/../dir/file"), &absolute] {
+        assert_eq!(disk.read_file(name, 100)?, b"data");
+    }
+    assert_eq!(disk.list(path(""))?, ["dir"]);
+    Ok(())
+}
+
+#[test]
+fn writes_overwrite_and_extend_a_file() -> io::Result<()> {
+    let (disk, name) = (disk_with_file()?, path("dir/file"));
+    let file = disk.open(name)?;
+    file.write_at(b"\0", 1)?;
+    file.write_at(b"xy", 3)?;
+    file.write_at(b"z", 6)?;
+    file.reserve(8)?;
+    let mut buffer = [b'?'; 9];
+    assert_eq!(file.read_at(&mut buffer, 0)?, 8);
+    assert_eq!(&buffer, b"d\0txy\0z\0?");
+    assert_eq!(file.read_at(&mut buffer, 20)?, 0);
+    assert_eq!(disk.create(name)?.length()?, 0);
+    Ok(())
+}
+
+#[test]
+fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
+    let (disk, name) = (disk_with_file()?, path("dir/segment"));
+    let file = maintenance::reserve(&disk, name, 4 << 20, true)?;
+    assert_eq!(file.length()?, 4 << 20);
+    assert_eq!(disk.tree().file(name)?.state().data.capacity(), 0);
+    Ok(())
+}
+
+#[test]
+fn handle_outlives_the_name_of_its_file() -> io::Result<()> {
+    let (disk, name) = (disk_with_file()?, path("dir/file"));
+    let file = disk.open(name)?;
+    disk.replace_file(name, b"new")?;
+    assert!(!file.is_at(name)?);
+    disk.remove(name)?;
+    assert_eq!(error_kind(disk.remove(name)), Some(ErrorKind::NotFound));
+    assert_eq!(file.length()?, 4);
+    Ok(())
+}
+
+#[test]
+fn directory_is_renamed_and_removed_with_its_contents() -> io::Result<()> {
+    let disk = disk_with_file()?;
+    let file = disk.open(path("dir/file"))?;
+    disk.create_dir(path("dir.other"))?;
+    disk.rename(path("dir"), path("new"))?;
+    assert_eq!(disk.list(path("."))?, ["dir.other", "new"]);
+    assert!(file.is_at(path("new/file"))?);
+    disk.remove_dir(path("new"))?;
+    assert_eq!(disk.device(path("new/file")), None);
+    assert_eq!(disk.device(path("dir.other")), Some(0));
+    let created = disk.create(path("new/file"));
+    assert_eq!(error_kind(created), Some(ErrorKind::NotFound));
+    disk.remove_dir(path("new"))
+}
+
+#[test]
+fn invalid_rename_is_rejected() -> io::Result<()> {
+    let disk = disk_with_file()?;
+    disk.create_dir(path("empty"))?;
+    for (from, to, kind) in [
+        ("missing", "new", ErrorKind::NotFound),
+        ("dir", "missing/new", ErrorKind::NotFound),
+        ("dir", "dir/inner", ErrorKind::InvalidInput),
+        ("dir/file", "empty", ErrorKind::IsADirectory),
+        ("empty", "dir/file", ErrorKind::NotADirectory),
+        ("empty", "dir", ErrorKind::DirectoryNotEmpty),
+    ] {
+        let renamed = disk.rename(path(from), path(to));
+        assert_eq!(error_kind(renamed), Some(kind), "{from} to {to}");
+    }
+    Ok(())
+}
+
+#[test]
+fn lock_excludes_clones_until_it_is_dropped() -> io::Result<()> {
+    let (disk, name) = (disk_with_file()?, path("dir/lock"));
+    let (lock, clone) = (disk.lock(name)?, disk.clone());
+    assert_eq!(error_kind(clone.lock(name)), Some(ErrorKind::WouldBlock));
+    drop(lock);
+    clone.lock(name).map(drop)
+}
