@@ -57,7 +57,7 @@
 //! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
 //! | Keep existing data | [`Builder::import`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
-//! | Test a state machine | [`testing`] |
+//! | Test a state machine | the crate `littleraft-testing` |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the file system | [`transport::Cluster`], [`disk::Disk`] |
 //!
@@ -66,13 +66,14 @@
 //! - `net` (default): the built-in TCP transport.
 //! - `tls`: mutual TLS for that transport, with the application's rustls crypto provider.
 //! - `tls-ring`: `tls` with `ring` as the provider, unless the application has installed another.
-//! - `testing`: conformance checks for state machines and transports.
+//! - `testing`: simulated network partitions, and state machines on simulated disks.
 //!
 //! # Related crates
 //!
 //! - `littleraft-dashboard`: a web dashboard for any replica.
 //! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
 //! - `littleraft-archive`: continuous archiving and point-in-time recovery.
+//! - `littleraft-testing`: conformance checks for state machines and transports.
 //! - `littleraft-sim`: a simulator that tests a state machine under injected faults.
 //!
 //! # Reading the source

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 
 use littleraft_core::Message;
 
@@ -66,4 +67,20 @@ pub(crate) trait Deliver: Send + Sync {
     fn unreachable(&self, address: &str, reason: Arc<str>);
     fn crashed(&self, address: &str);
     fn rejected(&self, address: &str, reason: Arc<str>);
+}
+
+/// Returns an inbox without a replica, which sends its messages to a channel and ignores reports.
+pub fn channel_inbox(address: &str, messages: Sender<Message>) -> Inbox {
+    Inbox::new(address, Arc::new(messages))
+}
+
+impl Deliver for Sender<Message> {
+    fn deliver(&self, message: Box<Message>) {
+        // An inbox may outlive its receiver.
+        let _ = self.send(*message);
+    }
+
+    fn unreachable(&self, _: &str, _: Arc<str>) {}
+    fn crashed(&self, _: &str) {}
+    fn rejected(&self, _: &str, _: Arc<str>) {}
 }

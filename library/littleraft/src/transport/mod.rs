@@ -2,7 +2,7 @@
 //!
 //! A transport only moves bytes to an address. The library chooses the address of each message.
 
-mod inbox;
+pub(crate) mod inbox;
 mod memory;
 #[cfg(feature = "net")]
 mod tcp;
@@ -28,7 +28,7 @@ pub use self::tcp::TcpCluster;
 ///
 /// Messages may be lost, duplicated, delayed and reordered, but must not be altered, so protect
 /// them with a checksum. Reordering costs throughput, as the [guide](crate::guide::transport)
-/// explains. Use [`testing::cluster`](crate::testing::cluster) to check an implementation.
+/// explains. Use `littleraft_testing::cluster` to check an implementation.
 ///
 /// A transport that has a port of its own must release it when it is dropped. One that shares the
 /// application's port passes messages to [`Replica::inbox`](crate::Replica::inbox), and may do so

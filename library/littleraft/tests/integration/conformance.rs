@@ -9,8 +9,8 @@ use std::time::Instant;
 use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
-use littleraft::testing::{self, Violation};
 use littleraft::{Context, StateMachine};
+use littleraft_testing::Violation;
 use serde::{Deserialize, Serialize};
 
 /// Defines a state machine with these fields and trait items.
@@ -42,7 +42,7 @@ fn hash_maps_cause_no_false_alarm() {
             self.values.clone()
         }
     }
-    testing::state_machine(Map::default, 0..30).unwrap();
+    littleraft_testing::state_machine(Map::default, 0..30).unwrap();
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn field_missing_from_snapshot_is_detected() {
         }
     }
     for count in [1, 200] {
-        let checked = testing::state_machine(Forgetful::default, 0..count);
+        let checked = littleraft_testing::state_machine(Forgetful::default, 0..count);
         assert_broken(checked, "a snapshot restores", "states differ");
     }
 }
@@ -72,7 +72,7 @@ fn clock_in_state_is_detected() {
             self.times.len()
         }
     }
-    let checked = testing::state_machine(Stamps::default, [(); 200]);
+    let checked = littleraft_testing::state_machine(Stamps::default, [(); 200]);
     assert_broken(checked, "the same commands", "states differ");
 }
 
@@ -87,7 +87,7 @@ fn unencodable_response_is_detected() {
         }
     }
     assert_broken(
-        testing::state_machine(Set::default, [1, 1]),
+        littleraft_testing::state_machine(Set::default, [1, 1]),
         "a response",
         "command 1",
     );
@@ -199,7 +199,7 @@ impl DurableStateMachine for Store {
 
 fn check_store(design: Design) -> Result<(), Violation> {
     let dir = tempfile::tempdir().unwrap();
-    testing::durable_state_machine(dir.path(), |dir| Store::open(dir, design), [0, 1, 2])
+    littleraft_testing::durable_state_machine(dir.path(), |dir| Store::open(dir, design), [0, 1, 2])
 }
 
 #[test]

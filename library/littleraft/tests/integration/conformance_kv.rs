@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc;
 
+use littleraft::Replica;
 use littleraft::config::Timing;
 use littleraft::disk::MemoryDisk;
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::transport::{Cluster, Inbox, Message};
-use littleraft::{Replica, testing};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 
@@ -66,7 +66,7 @@ fn example_transport_passes_the_conformance_check() {
         processes.insert(id, process);
         service
     };
-    testing::cluster(addresses, connect).unwrap();
+    littleraft_testing::cluster(addresses, connect).unwrap();
 }
 
 #[test]

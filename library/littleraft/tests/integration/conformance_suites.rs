@@ -7,8 +7,8 @@ use std::rc::Rc;
 
 use littleraft::Context;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::testing::{self, Violation};
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message, MessageClass, TcpCluster};
+use littleraft_testing::Violation;
 
 use crate::common::{Journal, members};
 
@@ -18,14 +18,15 @@ mod kv;
 #[test]
 fn built_in_implementations_pass() {
     let hub = MemoryCluster::new();
-    testing::cluster(["one", "two", "three"], |id| hub.link(id))
+    littleraft_testing::cluster(["one", "two", "three"], |id| hub.link(id))
         .expect("memory transport should conform");
     let addresses = members(3);
     let addresses = [0, 1, 2].map(|at| addresses[at].1.as_str());
-    testing::cluster(addresses, |_| TcpCluster::new(Vec::new(), None))
+    littleraft_testing::cluster(addresses, |_| TcpCluster::new(Vec::new(), None))
         .expect("TCP transport should conform");
     let commands = (0..50).map(|number| format!("command {number}").into());
-    testing::state_machine(Journal::default, commands).expect("test state machine should conform");
+    littleraft_testing::state_machine(Journal::default, commands)
+        .expect("test state machine should conform");
 }
 
 impl PartialEq for Journal {
@@ -75,7 +76,7 @@ fn transport_that_alters_messages_is_detected() {
             ..*message
         }))
     };
-    let checked = testing::cluster(["one", "two", "three"], |id| {
+    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| {
         FaultyLink(hub.link(id), alter)
     });
     assert_detected(checked, "delivered unaltered", "was altered");
@@ -86,7 +87,7 @@ fn transport_that_drops_snapshots_is_detected() {
     let hub = MemoryCluster::new();
     let filter =
         |message: Box<Message>| (message.class() != MessageClass::Snapshot).then_some(message);
-    let checked = testing::cluster(["one", "two", "three"], |id| {
+    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| {
         FaultyLink(hub.link(id), filter)
     });
     assert_detected(checked, "receives a snapshot", "");
@@ -154,13 +155,13 @@ fn faulty_state_machine_is_detected() {
         made.set(made.get() + 1);
         Nondeterministic(made.get())
     };
-    let checked = testing::state_machine(looks, commands.clone());
+    let checked = littleraft_testing::state_machine(looks, commands.clone());
     assert_detected(
         checked,
         "the same responses",
         "responses differ at command 0: 1 and 2",
     );
-    let checked = testing::state_machine(Forgetful::default, commands);
+    let checked = littleraft_testing::state_machine(Forgetful::default, commands);
     assert_detected(
         checked,
         "a snapshot restores",

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use littleraft::error::{ProposeError, StopReason};
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
-use littleraft::testing;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
@@ -173,7 +172,7 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
 fn conformance_check_commits_and_reopens_a_store() {
     let check = |mode| {
         let dir = Dir::new("stores-conformance");
-        testing::durable_state_machine(&dir.0, |dir| Store::open(dir, mode), [1, 2, 3])
+        littleraft_testing::durable_state_machine(&dir.0, |dir| Store::open(dir, mode), [1, 2, 3])
     };
     assert_eq!(
         [Mode::PerCommand, Mode::Buffered].map(check),

@@ -1,5 +1,15 @@
-//! Conformance checks for a [`StateMachine`](crate::StateMachine) or a
-//! [`Cluster`](crate::transport::Cluster). Each check returns the first violated requirement.
+//! Conformance checks for applications of [Little Raft](littleraft). Add this crate as a
+//! dev-dependency, and call a check from a test. It returns the first violated requirement.
+//!
+//! | Implementation | Check |
+//! |---|---|
+//! | [`StateMachine`](littleraft::StateMachine) | [`state_machine()`] |
+//! | [`DurableStateMachine`](littleraft::raw::DurableStateMachine) | [`durable_state_machine`] |
+//! | [`Cluster`](littleraft::transport::Cluster) | [`cluster()`] |
+//!
+//! To read the source, start with `state_machine.rs`.
+
+#![warn(missing_debug_implementations)]
 
 mod cluster;
 mod replicas;
@@ -7,7 +17,6 @@ mod state_machine;
 
 use thiserror::Error;
 
-pub use crate::partition::Partition;
 pub use cluster::cluster;
 pub use state_machine::{durable_state_machine, state_machine};
 

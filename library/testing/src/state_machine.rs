@@ -6,12 +6,13 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
-use bytes::Bytes;
-use littleraft_core::{Codec, LogId};
-use littleraft_engine::Context;
-use littleraft_engine::raw::{DurableStateMachine, Kind, LibraryState, RawStateMachine, Snapshot};
+use littleraft::Context;
+use littleraft::raw::{
+    Bytes, DurableStateMachine, Kind, LibraryState, LogId, RawStateMachine, Snapshot,
+};
+use littleraft::transport::Codec;
 
-use super::{Violation, ensure, violation};
+use crate::{Violation, ensure, violation};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";
@@ -35,7 +36,7 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 /// ```
 /// use std::collections::HashSet;
 ///
-/// use littleraft::{Context, StateMachine, testing};
+/// use littleraft::{Context, StateMachine};
 /// use serde::{Deserialize, Serialize};
 ///
 /// #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -50,7 +51,7 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 ///     }
 /// }
 ///
-/// testing::state_machine(Set::default, [1, 2, 1]).unwrap();
+/// littleraft_testing::state_machine(Set::default, [1, 2, 1]).unwrap();
 /// ```
 ///
 /// # Errors

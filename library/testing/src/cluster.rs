@@ -1,15 +1,16 @@
 //! The conformance check for a transport.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use littleraft::internal::channel_inbox;
+use littleraft::raw::Bytes;
+use littleraft::transport::Cluster;
 use littleraft_core::message::{Body, Forward};
 use littleraft_core::{EntryKind, MemberId, Message, Proposal, ReplicaId};
 
-use super::{Violation, ensure, replicas, violation};
-use crate::transport::{Cluster, Deliver, Inbox};
+use crate::{Violation, ensure, replicas, violation};
 
 const STARTS: &str = "`start` succeeds under normal conditions";
 const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";
@@ -34,7 +35,7 @@ const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// use littleraft::transport::MemoryCluster;
 ///
 /// let hub = MemoryCluster::new();
-/// littleraft::testing::cluster(["one", "two", "three"], |id| hub.link(id)).unwrap();
+/// littleraft_testing::cluster(["one", "two", "three"], |id| hub.link(id)).unwrap();
 /// ```
 ///
 /// # Errors
@@ -52,13 +53,10 @@ fn check_delivery<C: Cluster>(
     mut one: C,
     mut two: C,
 ) -> Result<(), Violation> {
-    let inboxes = [0, 1].map(|_| Arc::new(TestInbox::default()));
-    let start = |end: &mut C, at: usize| {
-        let started = end.start(Inbox::new(addresses[at], inboxes[at].clone()));
-        started.map_err(|error| violation(STARTS, error))
-    };
-    start(&mut one, 0)?;
-    start(&mut two, 1)?;
+    let inboxes = [
+        start(&mut one, addresses[0])?,
+        start(&mut two, addresses[1])?,
+    ];
     arrives(&one, (2, addresses[1]), &inboxes[1], 100, ARRIVES)?;
     arrives(&two, (1, addresses[0]), &inboxes[0], 100, ARRIVES)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
@@ -74,20 +72,28 @@ fn check_delivery<C: Cluster>(
     ensure(took < SENT_WITHIN, QUICK, found)
 }
 
+/// Starts a transport, and returns the messages that it delivers.
+fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message>, Violation> {
+    let (sender, delivered) = channel();
+    let started = transport.start(channel_inbox(address, sender));
+    started.map_err(|error| violation(STARTS, error))?;
+    Ok(delivered)
+}
+
 /// Sends messages until one arrives.
 fn arrives(
     from: &impl Cluster,
     (to, address): (u64, &str),
-    inbox: &TestInbox,
+    inbox: &Receiver<Message>,
     bytes: usize,
     requirement: &'static str,
 ) -> Result<(), Violation> {
     let started_at = Instant::now();
-    inbox.lock().clear();
+    inbox.try_iter().for_each(drop);
     for number in 1.. {
         from.send(address, message(to, number, bytes).into());
         thread::sleep(Duration::from_millis(10));
-        for arrived in inbox.lock().drain(..) {
+        for arrived in inbox.try_iter() {
             let length = payload(&arrived).len();
             let found = || format!("a message of {length} bytes was altered");
             ensure(as_sent(&arrived, to) == arrived, UNALTERED, found)?;
@@ -133,25 +139,4 @@ fn as_sent(arrived: &Message, to: u64) -> Message {
         _ => 0,
     };
     message(to, number, payload(arrived).len())
-}
-
-#[derive(Default)]
-struct TestInbox {
-    messages: Mutex<Vec<Message>>,
-}
-
-impl TestInbox {
-    fn lock(&self) -> MutexGuard<'_, Vec<Message>> {
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Deliver for TestInbox {
-    fn deliver(&self, message: Box<Message>) {
-        self.lock().push(*message);
-    }
-
-    fn unreachable(&self, _: &str, _: Arc<str>) {}
-    fn crashed(&self, _: &str) {}
-    fn rejected(&self, _: &str, _: Arc<str>) {}
 }

@@ -5,18 +5,14 @@ use std::io::{self, Read};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use littleraft_core::ReplicaId;
-use littleraft_engine::Context;
-use littleraft_engine::raw::{InMemory, RawStateMachine};
-use littleraft_wal::MemoryDisk;
+use littleraft::config::Config;
+use littleraft::disk::MemoryDisk;
+use littleraft::membership::ReplicaId;
+use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
+use littleraft::transport::Cluster;
+use littleraft::{Builder, Context, Replica};
 
-use super::{Violation, violation};
-use crate::builder::Builder;
-use crate::config::Config;
-use crate::raw::Encoding;
-use crate::replica::Replica;
-use crate::transport::Cluster;
+use crate::{Violation, violation};
 
 const COMMITS: &str = "two replicas elect a leader and commit commands";
 const JOINS: &str = "a third replica joins and receives a snapshot";
@@ -33,10 +29,8 @@ pub(super) fn check<C: Cluster>(
     mut connect: impl FnMut(ReplicaId) -> C,
 ) -> Result<(), Violation> {
     let mut builder = |id: u64| {
-        let config = Config {
-            snapshot_entries: 10,
-            ..Config::default()
-        };
+        let mut config = Config::default();
+        config.snapshot_entries = 10;
         Replica::builder(id)
             .disk(MemoryDisk::new())
             .cluster(connect(ReplicaId(id)))
