@@ -18,6 +18,7 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 
 use crate::figures::median;
+use crate::transfer::transfer_snapshot;
 
 /// The first argument of a child process.
 pub(crate) const SUBCOMMAND: &str = "be-replica";
@@ -88,9 +89,14 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
         let words: Vec<&str> = line.split(' ').collect();
         let answer = match words[..] {
             ["status"] => status(&replica.status()),
-            ["write", clients, millis] => {
-                write(&replica, &flushes, number(clients), number(millis))
-            }
+            ["run", operation, clients, millis] => run(
+                &replica,
+                &flushes,
+                operation,
+                number(clients),
+                number(millis),
+            ),
+            ["snapshot"] => json!(transfer_snapshot().as_micros() as u64),
             ["write-once"] => write_once(&replica),
             ["cpu"] => cpu_micros(),
             ["begin", clients] => begin(&replica, &background, number(clients)),
@@ -122,14 +128,20 @@ fn status(status: &Status) -> Value {
     })
 }
 
-/// Measures writes from `clients` concurrent clients, each with one write in flight.
-fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: u64) -> Value {
+/// Measures an operation from `clients` concurrent clients, each with one request in flight.
+fn run(
+    replica: &Replica<Counter>,
+    flushes: &AtomicU64,
+    operation: &str,
+    clients: u64,
+    millis: u64,
+) -> Value {
     let before = flushes.load(Relaxed);
     let started_at = Instant::now();
     let until = started_at + Duration::from_millis(millis);
     let mut micros: Vec<f64> = thread::scope(|scope| {
         let clients: Vec<_> = (0..clients)
-            .map(|_| scope.spawn(|| write_until(replica, until)))
+            .map(|_| scope.spawn(|| repeat_until(replica, operation, until)))
             .collect();
         let clients = clients.into_iter();
         clients
@@ -148,19 +160,29 @@ fn write(replica: &Replica<Counter>, flushes: &AtomicU64, clients: u64, millis: 
     })
 }
 
-fn write_until(replica: &Replica<Counter>, until: Instant) -> Vec<f64> {
+fn repeat_until(replica: &Replica<Counter>, operation: &str, until: Instant) -> Vec<f64> {
     let mut micros = Vec::new();
     loop {
         let started_at = Instant::now();
         if started_at >= until {
             return micros;
         }
-        let written = replica
-            .propose(Bytes::from_static(&[7; COMMAND_BYTES]))
-            .wait();
-        written.expect("write should succeed");
+        request(replica, operation).expect("request should succeed");
         micros.push(started_at.elapsed().as_secs_f64() * 1e6);
     }
+}
+
+fn request(replica: &Replica<Counter>, operation: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let payload = Bytes::from_static(&[7; COMMAND_BYTES]);
+    match operation {
+        "write" => _ = replica.propose(payload).wait()?,
+        "read" => replica.read(|_| ()).wait()?,
+        "read-at-least" => replica.read_at_least(1, |_| ()).wait()?,
+        "read-stale" => replica.read_stale(|_| ()).wait()?.value,
+        "query" => _ = replica.query_leader(payload).wait()?,
+        _ => panic!("unknown operation: {operation}"),
+    }
+    Ok(())
 }
 
 fn write_once(replica: &Replica<Counter>) -> Value {

@@ -216,7 +216,17 @@ impl Member {
     /// Measures writes through this member for `time`, from `clients` concurrent clients with one
     /// write in flight each.
     pub fn write(&mut self, clients: u64, time: Duration) -> WriteStats {
-        let answer = self.send_request(&format!("write {clients} {}", time.as_millis()));
+        self.run("write", clients, time)
+    }
+
+    /// Returns how long a snapshot transfer takes between two further replicas in this process.
+    pub fn transfer_snapshot(&mut self) -> Duration {
+        Duration::from_micros(integer(&self.send_request("snapshot")))
+    }
+
+    /// Like [`write`](Self::write), but also for `read`, `read-at-least`, `read-stale` and `query`.
+    pub fn run(&mut self, operation: &str, clients: u64, time: Duration) -> WriteStats {
+        let answer = self.send_request(&format!("run {operation} {clients} {}", time.as_millis()));
         let number = |name: &str| answer[name].as_f64().expect("value should be a number");
         WriteStats {
             count: number("count"),

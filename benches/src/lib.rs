@@ -6,6 +6,7 @@ mod figures;
 mod group;
 mod options;
 mod report;
+mod transfer;
 
 pub use child::{Counter, WriteStats, run_replica_if_child};
 pub use figures::{Spread, median};

@@ -1,21 +1,31 @@
-//! Compares the durable write performance of two builds of these benchmarks. Both clusters run at
-//! the same time and are measured alternately in short rounds.
+//! Compares two builds of these benchmarks. Both clusters run at the same time and are measured
+//! alternately in short rounds.
 //!
-//! `builds --before PROGRAM [--after PROGRAM] [--starts 4] [--rounds 15] [--seconds 0.2] [--dir
-//! path] [--json]`
+//! `builds --before PROGRAM [--after PROGRAM] [--starts 5] [--rounds 4] [--seconds 0.2] [--dir path]
+//! [--json]`
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
-use littleraft_benches::{Group, Options, Report, Spread, WriteStats, run_replica_if_child};
+use littleraft_benches::{Group, Options, Report, Spread, run_replica_if_child};
 
-const CLIENTS: [u64; 3] = [1, 64, 256];
+/// The operations, each with its numbers of clients.
+const WORKLOADS: [(&str, &[u64]); 5] = [
+    ("write", &[1, 64, 256]),
+    ("read", &[1, 64]),
+    ("read-at-least", &[1, 64]),
+    ("read-stale", &[1, 64]),
+    ("query", &[1, 64]),
+];
+const IDLE_TIME: Duration = Duration::from_secs(4);
 
-struct Round {
-    writes: WriteStats,
-    /// The CPU time of the whole cluster.
-    cpu_time: Duration,
+/// A cluster of one build, and its measurements by name and unit.
+struct Side<'a> {
+    group: Group,
+    samples: &'a mut BTreeMap<(String, &'static str), Vec<f64>>,
 }
 
 fn main() -> ExitCode {
@@ -28,70 +38,89 @@ fn main() -> ExitCode {
         "--after",
         std::env::current_exe().expect("current executable should have a path"),
     );
-    let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
-    let mut rounds = CLIENTS.map(|_| [Vec::new(), Vec::new()]);
+    let [mut old, mut new] = [BTreeMap::new(), BTreeMap::new()];
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
-    for _ in 0..options.or("--starts", 4) {
-        let start =
-            |program: &PathBuf| Group::start_of(program.clone(), options.find("--dir"), false);
-        let mut groups = [&before, &after].map(start);
-        for round in 0..options.or("--rounds", 15) {
-            for (clients, rounds) in CLIENTS.iter().zip(&mut rounds) {
-                // Alternate which side goes first.
-                for side in [round % 2, 1 - round % 2] {
-                    let group: &mut Group = &mut groups[side];
-                    let leader = group.leader();
-                    let cpu_before = group.cpu_time();
-                    let writes = group.at(leader).write(*clients, time);
-                    let cpu_time = group.cpu_time() - cpu_before;
-                    rounds[side].push(Round { writes, cpu_time });
-                }
-            }
-        }
+    for _ in 0..options.or("--starts", 5) {
+        let sides = [(&before, &mut old), (&after, &mut new)].map(|(program, samples)| Side {
+            group: Group::start_of(program.clone(), options.find("--dir"), false),
+            samples,
+        });
+        measure(sides, &options);
     }
     let mut report = Report::new("builds", &options);
-    for (clients, rounds) in CLIENTS.iter().zip(&rounds) {
-        compare(
-            &mut report,
-            &format!("{clients} clients: median"),
-            "us",
-            rounds,
-            |round| round.writes.median_us,
-        );
-        compare(
-            &mut report,
-            &format!("{clients} clients: throughput"),
-            "writes/s",
-            rounds,
-            |round| round.writes.rate,
-        );
-        compare(
-            &mut report,
-            &format!("{clients} clients: CPU per write"),
-            "us",
-            rounds,
-            |round| round.cpu_time.as_secs_f64() * 1e6 / round.writes.count,
+    for (((name, unit), old), new) in old.iter().zip(new.values()) {
+        report.figure(&format!("{name} before"), unit, Spread::of(old));
+        report.figure(&format!("{name} after"), unit, Spread::of(new));
+        report.figure(
+            &format!("{name} after / before"),
+            "times",
+            Spread::of_ratios(new, old),
         );
     }
     report.finish()
 }
 
-fn compare(
-    report: &mut Report,
-    name: &str,
-    unit: &'static str,
-    rounds: &[Vec<Round>; 2],
-    pick: fn(&Round) -> f64,
-) {
-    let [before, after] = rounds
-        .each_ref()
-        .map(|results| Vec::from_iter(results.iter().map(pick)));
-    report.figure(&format!("{name} before"), unit, Spread::of(&before));
-    report.figure(&format!("{name} after"), unit, Spread::of(&after));
-    report.figure(
-        &format!("{name} after / before"),
-        "times",
-        Spread::of_ratios(&after, &before),
-    );
+fn measure(mut sides: [Side<'_>; 2], options: &Options) {
+    let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
+    let cpu_before = sides.each_mut().map(|side| side.group.cpu_time());
+    thread::sleep(IDLE_TIME);
+    for (side, before) in sides.iter_mut().zip(cpu_before) {
+        let share = (side.group.cpu_time() - before).div_duration_f64(IDLE_TIME);
+        side.record("idle CPU time", "ms/s", share * 1e3);
+    }
+    for _ in 0..options.or("--rounds", 4) {
+        for (operation, counts) in WORKLOADS {
+            for clients in counts {
+                sides
+                    .iter_mut()
+                    .for_each(|side| side.run(operation, *clients, time));
+            }
+        }
+        // Alternate which side goes first.
+        sides.reverse();
+    }
+    for side in &mut sides {
+        let transfer = side.group.at(1).transfer_snapshot();
+        side.record("snapshot transfer at 150 ms", "s", transfer.as_secs_f64());
+    }
+    sides.iter_mut().for_each(Side::fail_over);
+}
+
+impl Side<'_> {
+    fn run(&mut self, operation: &str, clients: u64, time: Duration) {
+        let leader = self.group.leader();
+        let cpu_before = self.group.cpu_time();
+        let stats = self.group.at(leader).run(operation, clients, time);
+        let cpu_micros = (self.group.cpu_time() - cpu_before).as_secs_f64() * 1e6;
+        for (figure, unit, value) in [
+            ("median", "us", stats.median_us),
+            ("p99", "us", stats.p99_us),
+            ("throughput", "ops/s", stats.rate),
+            ("CPU time", "us/op", cpu_micros / stats.count),
+        ] {
+            self.record(
+                &format!("{operation}, {clients} clients: {figure}"),
+                unit,
+                value,
+            );
+        }
+    }
+
+    fn fail_over(&mut self) {
+        let leader = self.group.leader();
+        let started_at = Instant::now();
+        self.group.at(leader).kill();
+        let follower = self.group.at(leader % 3 + 1);
+        follower.probe();
+        follower.wait_for_probe();
+        self.record("failover", "ms", started_at.elapsed().as_secs_f64() * 1e3);
+    }
+
+    fn record(&mut self, name: &str, unit: &'static str, value: f64) {
+        self.samples
+            .entry((name.into(), unit))
+            .or_default()
+            .push(value);
+    }
 }
