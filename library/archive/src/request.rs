@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use littleraft_engine::Backoff;
+use littleraft::internal::Backoff;
 use object_store::Error;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::instrument::WithSubscriber;

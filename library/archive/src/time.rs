@@ -8,8 +8,8 @@ use chrono::{DateTime, NaiveDateTime};
 const ADVICE: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
      ago'";
 use littleraft::Replica;
+use littleraft::internal::to_unix_nanos;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::context::to_unix_nanos;
 
 /// Returns the cluster time on this replica, in nanoseconds since the Unix epoch.
 pub(crate) fn cluster_time<M: RawStateMachine>(replica: &Replica<M>) -> u64 {

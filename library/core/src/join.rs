@@ -1,5 +1,5 @@
 //! The messages with which a replica finds its cluster. They are defined here because they share
-//! the envelope and the codec. The protocol is in the `join` directory of `littleraft-engine`.
+//! the envelope and the codec. The protocol is in the `join` directory of `littleraft`.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -134,7 +134,7 @@ pub enum Body {
     /// Notifies the recipient that its leader has stopped, for example to repair its data.
     #[n(17)]
     Stopped,
-    /// Checks which replica listens at an address. The engine handles it instead of the algorithm.
+    /// Checks which replica listens at an address. The caller handles it instead of the algorithm.
     #[n(18)]
     Ping(#[n(0)] Box<Ping>),
     /// The reply to [`Body::Ping`], and the addresses of the members that the sender was missing.

@@ -283,7 +283,7 @@ impl Raft {
             Body::Answer(number, answer) => self.common.out.answers.push((number, answer)),
             Body::TimeoutNow => self.handle_timeout_now(from),
             Body::Stopped => self.handle_crash(from),
-            // These are handled in any term, or by the engine.
+            // These are handled in any term, or by the caller.
             Body::RequestVote(_) | Body::Removed { .. } => {}
             Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {}
         }

@@ -1,38 +1,37 @@
 //! Cancels long-running work when the replica stops.
 
 use std::io::{self, ErrorKind, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use littleraft_engine::raw::Snapshot;
+use crate::state_machine::raw::Snapshot;
 
 /// A flag that is set when work must finish. All clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Cancellation(Arc<(Mutex<bool>, Condvar)>);
+pub(crate) struct Cancellation(Arc<Flag>);
+
+#[derive(Default)]
+struct Flag {
+    is_set: AtomicBool,
+    changed: event_listener::Event,
+}
 
 impl Cancellation {
     pub(crate) fn cancel(&self) {
-        *self.lock() = true;
-        self.0.1.notify_all();
-    }
-
-    /// Clears the flag. All cancelled work must have finished.
-    pub(crate) fn reset(&self) {
-        *self.lock() = false;
+        self.0.is_set.store(true, Ordering::SeqCst);
+        self.0.changed.notify(usize::MAX);
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        *self.lock()
+        self.0.is_set.load(Ordering::SeqCst)
     }
 
-    /// Waits at most `timeout` for the flag, and returns whether it is set.
-    pub(crate) fn wait(&self, timeout: Duration) -> bool {
-        let waited = self.0.1.wait_timeout_while(self.lock(), timeout, |it| !*it);
-        *waited.unwrap_or_else(PoisonError::into_inner).0
-    }
-
-    fn lock(&self) -> MutexGuard<'_, bool> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Waits for the flag. Cancel-safe.
+    pub(crate) async fn cancelled(&self) {
+        let changed = self.0.changed.listen();
+        if !self.is_cancelled() {
+            changed.await;
+        }
     }
 
     /// Wraps a writer or a snapshot, so that it fails after cancellation.

@@ -3,8 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use littleraft_core::{Config as RaftConfig, Leases, ReplicaId};
-use littleraft_engine::{ApplierConfig, EngineConfig};
+use littleraft_core::ReplicaId;
 
 pub use littleraft_core::Timing;
 #[cfg(feature = "net")]
@@ -92,9 +91,9 @@ pub struct Config {
     /// that the follower needs no further snapshot. Defaults to 1 GiB.
     pub catch_up_bytes: u64,
 
-    /// The total size of uncommitted commands, in bytes, above which proposals are rejected as
-    /// [`Busy`](crate::error::Unavailable::Busy). Defaults to 64 MiB. Use the same value on all
-    /// replicas.
+    /// The total size of a leader's uncommitted commands, and of each replica's pending proposals,
+    /// above which proposals are rejected as [`Busy`](crate::error::Unavailable::Busy). Defaults to
+    /// 64 MiB. Use the same value on all replicas.
     pub uncommitted_bytes: usize,
     /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
     pub cache_bytes: usize,
@@ -127,61 +126,50 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        let (engine, applier) = (EngineConfig::default(), ApplierConfig::default());
         Self {
             token: String::new(),
             witnesses: Vec::new(),
             cluster_id: None,
             self_healing: true,
             repairs_per_day: 3,
-            timeout: engine.timeout,
-            snapshot_bytes: applier.snapshot_bytes.0..=applier.snapshot_bytes.1,
-            snapshot_entries: applier.snapshot_entries,
-            snapshot_rate: engine.snapshot_rate,
+            timeout: Duration::from_secs(5),
+            snapshot_bytes: 16 << 20..=1 << 30,
+            snapshot_entries: u64::MAX,
+            snapshot_rate: None,
             retained_entries: None,
             retained_bytes: None,
-            catch_up_bytes: engine.max_held_bytes,
-            uncommitted_bytes: engine.max_proposal_bytes,
+            catch_up_bytes: 1 << 30,
+            uncommitted_bytes: 64 << 20,
             cache_bytes: 32 << 20,
             segment_bytes: None,
-            digest_interval: engine.digest_interval,
-            stop_on_divergence: applier.stop_on_divergence,
+            digest_interval: Duration::from_secs(20),
+            stop_on_divergence: false,
             lease_duration: None,
             clock_drift: Duration::from_millis(10),
         }
     }
 }
 
+/// The entries that the log retains for lagging followers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    pub(crate) tail_entries: u64,
+    pub(crate) tail_bytes: u64,
+    /// Whether that tail is also retained for a state machine in memory.
+    pub(crate) keeps_tail_before_snapshots: bool,
+    /// See [`Config::catch_up_bytes`].
+    pub(crate) max_held_bytes: u64,
+}
+
 impl Config {
-    pub(crate) fn configure(
-        &self,
-        is_durable: bool,
-        raft: &mut RaftConfig,
-        engine: &mut EngineConfig,
-        applier: &mut ApplierConfig,
-    ) {
-        let drift = self.clock_drift;
-        raft.leases = self.lease_duration.map(|longest| Leases { longest, drift });
-        raft.max_uncommitted_bytes = self.uncommitted_bytes;
-        raft.max_cache_bytes = self.cache_bytes;
-        engine.timeout = self.timeout;
-        engine.max_held_bytes = self.catch_up_bytes;
-        engine.snapshot_rate = self.snapshot_rate;
-        engine.max_proposal_bytes = self.uncommitted_bytes;
-        engine.digest_interval = self.digest_interval;
-        if self.retained_entries.or(self.retained_bytes).is_some() {
-            engine.keeps_tail_before_snapshots = true;
-            engine.tail_entries = self.retained_entries.unwrap_or(u64::MAX);
-            engine.tail_bytes = self.retained_bytes.unwrap_or(u64::MAX);
-        }
-        applier.stop_on_divergence = self.stop_on_divergence;
-        applier.snapshot_bytes = self.snapshot_bytes.clone().into_inner();
-        applier.snapshot_entries = self.snapshot_entries;
-        if is_durable {
-            // The applier checks the durable position at least this often.
-            applier.snapshot_entries = engine.tail_entries;
-            let bytes = engine.tail_bytes.try_into().unwrap_or(usize::MAX);
-            applier.snapshot_bytes = (bytes, bytes);
+    pub(crate) fn retention(&self) -> Retention {
+        let is_configured = self.retained_entries.or(self.retained_bytes).is_some();
+        let default = |limit| if is_configured { u64::MAX } else { limit };
+        Retention {
+            tail_entries: self.retained_entries.unwrap_or(default(10_000)),
+            tail_bytes: self.retained_bytes.unwrap_or(default(64 << 20)),
+            keeps_tail_before_snapshots: is_configured,
+            max_held_bytes: self.catch_up_bytes,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Tutorials and guides.
 //!
+
 #![doc = include_str!("../guide/rustdoc-links.txt")]
 #![doc = include_str!("../guide/README.md")]
 

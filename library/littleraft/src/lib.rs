@@ -78,9 +78,8 @@
 //!
 //! # Reading the source
 //!
-//! The Raft algorithm is in `littleraft-core`. `littleraft-engine` tracks pending requests and
-//! drives the state machine. This crate adds the public API, the threads and the files: start with
-//! `replica.rs` and `builder/mod.rs`, and then read `lifecycle/mod.rs` and `runtime/mod.rs`.
+//! The Raft algorithm is in `littleraft-core`. This crate runs it: start with `replica/mod.rs`, and
+//! then read `lifecycle/mod.rs` and `node/mod.rs`.
 
 #![warn(missing_debug_implementations)]
 
@@ -100,27 +99,37 @@ pub mod status;
 pub mod testing;
 pub mod transport;
 
+mod apply;
 mod builder;
+mod callback;
 mod cancel;
-mod clock;
-mod export;
-mod job_queue;
-mod latch;
-mod leadership;
+mod channel;
+mod host;
+mod identity;
+mod join;
 mod lifecycle;
-mod members;
-#[cfg(feature = "testing")]
-mod partition;
-mod random;
+mod log;
+mod node;
+mod peers;
+mod pending;
+mod proposal;
+mod raft;
 mod repair;
 mod replica;
-mod runtime;
+mod replicated;
+mod requests;
+mod session;
+mod snapshots;
+mod state_machine;
 mod storage;
-mod transfer;
-mod witness;
-
-pub use littleraft_engine::pending::Pending;
-pub use littleraft_engine::{Context, StateMachine};
+#[cfg(test)]
+mod tests;
+mod time;
+mod tuning;
+mod workers;
 
 pub use builder::Builder;
+pub use pending::Pending;
 pub use replica::Replica;
+pub use state_machine::StateMachine;
+pub use state_machine::context::Context;

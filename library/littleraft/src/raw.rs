@@ -4,12 +4,12 @@
 //! to control the bytes in the log and in snapshots, and also [`DurableStateMachine`] if the state
 //! is stored on disk.
 
-pub use bytes::Bytes;
-pub use littleraft_core::{Entry, EntryKind, LeaderQuery, LogId};
-pub use littleraft_engine::encoding::Encoding;
-pub use littleraft_engine::raw::{
+pub use crate::state_machine::encoding::Encoding;
+pub use crate::state_machine::raw::{
     Durable, DurableStateMachine, InMemory, Kind, LibraryState, RawStateMachine, Snapshot, Stager,
     fatal,
 };
+pub use bytes::Bytes;
+pub use littleraft_core::{Entry, EntryKind, LeaderQuery, LogId};
 
-pub use crate::export::ExportedSnapshot;
+pub use crate::replica::export::ExportedSnapshot;

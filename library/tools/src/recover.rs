@@ -11,13 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft::internal::{now, random};
+use littleraft::internal::{Host, RealHost, newest_membership};
+use littleraft::raw::DurableStateMachine;
 use littleraft_core::{
     Codec, Entry, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, Restored,
     Role, SnapshotMeta, Write,
 };
-use littleraft_engine::newest_membership;
-use littleraft_engine::raw::DurableStateMachine;
 use littleraft_wal::{Disk, Options, RealDisk, SnapshotStore};
 
 use crate::error::RecoverError;
@@ -188,8 +187,8 @@ impl RecoveryEnv {
     pub(crate) fn here() -> Self {
         Self {
             disk: Arc::new(RealDisk),
-            wall: now().wall,
-            random: random(),
+            wall: RealHost.now().wall,
+            random: RealHost.random(),
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::io::{self, Cursor, Read};
 
+use littleraft::internal::{Replicated, Sessions, Tuning, read_with};
+use littleraft::raw::{Kind, RawStateMachine};
 use littleraft_core::{Entry, LogId, SnapshotMeta};
-use littleraft_engine::raw::{Kind, RawStateMachine};
-use littleraft_engine::{ApplierConfig, Replicated, Sessions, read_with};
 
 /// Replays a cluster's log into a state machine. It uses the same code as a replica, so sessions
 /// and timers behave identically.
@@ -59,7 +59,7 @@ impl<M: RawStateMachine> Replay<M> {
             position,
             ..SnapshotMeta::default()
         };
-        let max_sessions = ApplierConfig::default().max_sessions;
+        let max_sessions = Tuning::default().max_sessions;
         let state = Replicated::new(machine, at, sessions, max_sessions);
         let mut replay = Self { state };
         replay.commit()?;

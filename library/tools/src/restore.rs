@@ -5,19 +5,19 @@
 //! The log starts at a synthetic snapshot index, so a member without the backup receives a
 //! snapshot.
 
-use std::fmt;
 use std::path::Path;
+use std::{fmt, io, panic, thread};
 
 use bytes::Bytes;
-use littleraft::internal::{WalStorage, staged};
-use littleraft_core::{
-    Codec, EntryKind, HardState, LogId, Member, Membership, ReplicaId, SnapshotMeta, Write,
+use littleraft::error::StorageError;
+use littleraft::internal::{
+    FullSnapshot, Sessions, Storage, library_state, settings_hash, stage, token_hash,
 };
-use littleraft_engine::error::StorageError;
-use littleraft_engine::identity::{settings_hash, token_hash};
-use littleraft_engine::raw::{LibraryState, RawStateMachine};
-use littleraft_engine::storage::{Identity, Storage, save};
-use littleraft_engine::{FullSnapshot, Sessions, library_state};
+use littleraft::raw::{Kind, LibraryState, RawStateMachine, Snapshot, Stager};
+use littleraft_core::{
+    Codec, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, SnapshotMeta,
+    Write,
+};
 use littleraft_wal::Options;
 
 use super::recover::{RecoveryEnv, entry};
@@ -228,7 +228,7 @@ pub fn restore_cluster_in(
     dir: &Path,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    make(env, dir, restoration)?.append(&[restoration.beginning()])?;
+    make(env, dir, restoration)?.append(&restoration.beginning())?;
     Ok(restoration.cluster())
 }
 
@@ -256,19 +256,43 @@ impl<M: RawStateMachine> Replay<M> {
         };
         let env = &RecoveryEnv::here();
         let mut storage = make(env, dir.as_ref(), restoration)?;
-        let files = staged(storage.snapshots(), new);
-        save(&*files, &restoration.base(), &mut snapshot)?;
-        storage.append(&[restoration.beginning()])?;
+        let base = restoration.base();
+        if let Some(stager) = M::Kind::stager(new) {
+            let mut placeholder =
+                stage_view(&*stager, base.position, snapshot).map_err(StorageError::fatal)?;
+            storage.files.save(&base, &mut placeholder)?;
+        } else {
+            storage.files.save(&base, &mut snapshot)?;
+        }
+        storage.append(&restoration.beginning())?;
         Ok(restoration.cluster())
     }
 }
 
+/// Streams a view to a stager, and returns the placeholder to save instead.
+fn stage_view(
+    stager: &dyn Stager,
+    position: LogId,
+    mut view: impl Snapshot,
+) -> io::Result<impl Snapshot> {
+    let (reader, writer) = io::pipe()?;
+    thread::scope(|scope| {
+        let staging =
+            thread::Builder::new().spawn_scoped(scope, || stage(stager, position, reader))?;
+        let written = view.write_to(&mut io::BufWriter::new(writer));
+        let staged = staging
+            .join()
+            .unwrap_or_else(|panic| panic::resume_unwind(panic));
+        match written {
+            // A broken pipe only means that the stager has failed.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+            _ => staged,
+        }
+    })
+}
+
 /// Creates a directory with an empty log, and without a cluster.
-fn make(
-    env: &RecoveryEnv,
-    dir: &Path,
-    restoration: &Restoration,
-) -> Result<WalStorage, RecoverError> {
+fn make(env: &RecoveryEnv, dir: &Path, restoration: &Restoration) -> Result<Storage, RecoverError> {
     let replica = restoration.replica;
     if !restoration.is_member() {
         let dir = dir.into();
@@ -277,11 +301,15 @@ fn make(
     if env.disk.device(dir).is_some() {
         return Err(RecoverError::Exists { dir: dir.into() });
     }
-    let mut storage = WalStorage::on(env.disk.clone(), dir, Options::default()).without_threads();
-    storage.open(&Identity {
+    let identity = Identity {
         cluster: 0,
         replica,
         directory_id: env.random,
-    })?;
-    Ok(storage)
+    };
+    Ok(Storage::open(
+        env.disk.clone(),
+        dir,
+        Options::default(),
+        &identity,
+    )?)
 }

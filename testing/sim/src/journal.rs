@@ -4,7 +4,10 @@ use std::fmt::{self, Write as _};
 
 use littleraft_core::Message;
 
+use crate::clock::MILLI;
 use crate::random::{hash, mix};
+
+const HIGHLIGHTS_SHOWN: usize = 60;
 
 /// Hashes each event, and optionally prints it.
 pub(crate) struct Journal {
@@ -12,6 +15,8 @@ pub(crate) struct Journal {
     /// A scratch buffer.
     line: String,
     lines: u64,
+    /// The important events, each with its time.
+    highlights: Vec<String>,
     is_printing: bool,
 }
 
@@ -21,6 +26,7 @@ impl Journal {
             hash: 0,
             line: String::new(),
             lines: 0,
+            highlights: Vec::new(),
             is_printing,
         }
     }
@@ -34,6 +40,17 @@ impl Journal {
         if self.is_printing {
             println!("{:>12.6} {what}", at as f64 / 1e9);
         }
+    }
+
+    /// Logs an event that is important enough to appear in the report of a violation.
+    pub(crate) fn highlight(&mut self, at: u64, text: &str) {
+        self.note(at, format_args!("{text}"));
+        self.highlights
+            .push(format!("{:>6} ms  {text}", at / MILLI));
+    }
+
+    pub(crate) fn recent_highlights(&self) -> &[String] {
+        &self.highlights[self.highlights.len().saturating_sub(HIGHLIGHTS_SHOWN)..]
     }
 
     /// Logs a frequent event. For speed, `numbers` is hashed instead of the text.
@@ -59,6 +76,10 @@ impl Journal {
         if self.is_printing {
             println!("{:>12.6}     {what}", at as f64 / 1e9);
         }
+    }
+
+    pub(crate) fn is_printing(&self) -> bool {
+        self.is_printing
     }
 
     pub(crate) fn hash(&self) -> u64 {

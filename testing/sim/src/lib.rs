@@ -20,6 +20,7 @@
 //! ```toml
 //! [profile.dev.package]
 //! crc32c.opt-level = 2
+//! littleraft.opt-level = 1
 //! littleraft-core.opt-level = 1
 //! littleraft-sim.opt-level = 1
 //! littleraft-wal.opt-level = 1
@@ -30,6 +31,7 @@ mod batch;
 mod clock;
 mod cluster;
 mod coverage;
+mod executor;
 mod journal;
 mod random;
 mod report;

@@ -45,7 +45,7 @@ pub(crate) fn report(report: &Report, arguments: &Arguments) {
 
 /// Prints the violation, if any, and a command that reproduces it.
 fn failure(report: &Report, arguments: &Arguments) {
-    if let Some(failed) = Histogram::simulation(&arguments.options()).shrink(report) {
+    if let Some(failed) = Histogram::shrink(&arguments.options(), report) {
         let (seed, seconds) = (failed.seed, failed.virtual_nanos as f64 / 1e9);
         let (invariant, what) = (failed.invariant, &failed.what);
         let command = arguments.command_of(seed, &failed.options);

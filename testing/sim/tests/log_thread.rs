@@ -1,4 +1,4 @@
-//! Tests the real log thread, which the simulator does not run, by pausing each write.
+//! Tests the log worker on a real thread, by pausing each write.
 
 #[allow(dead_code)]
 #[path = "../../../library/littleraft/tests/common/faulty_disk.rs"]

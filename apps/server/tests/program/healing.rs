@@ -145,7 +145,7 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
     three[2].restart();
     // An unchanged state is not compared again.
     soon(&three[0].client_url, &["put", "later", "x"]);
-    for message in ["to wipe this replica", "to start it anyway"] {
+    for message in ["directory and state aside", "to start it anyway"] {
         until("the server to exit", || three[2].exit_status().is_some());
         assert_eq!(
             three[2].exit_status().and_then(|status| status.code()),

@@ -28,7 +28,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A state machine that pauses each snapshot after writing the catalog and before writing the
 /// files. A paused snapshot passes a channel sender to the test, and resumes when the test drops
 /// that sender.
-struct PausingMachine(Arc<Mutex<Replica>>, mpsc::Sender<mpsc::Sender<()>>);
+struct PausingMachine {
+    files: Arc<Mutex<Replica>>,
+    paused: mpsc::Sender<mpsc::Sender<()>>,
+    /// The snapshot of the initial state is not paused.
+    has_initial_state: bool,
+}
 
 impl RawStateMachine for PausingMachine {
     type Kind = InMemory;
@@ -39,13 +44,17 @@ impl RawStateMachine for PausingMachine {
     const COMMAND_ENCODING: Encoding<Command> = Command::ENCODING;
 
     fn apply(&mut self, command: Command, context: &Context) -> io::Result<bool> {
-        let mut files = lock(&self.0);
+        let mut files = lock(&self.files);
         files.index = context.index - 1;
         Ok(files.apply_command(command))
     }
 
     fn snapshot(&self) -> io::Result<Snapshot> {
-        let (mut snapshot, waiting) = (lock(&self.0).machine.snapshot()?, self.1.clone());
+        let mut snapshot = lock(&self.files).machine.snapshot()?;
+        if !self.has_initial_state {
+            return Ok(snapshot);
+        }
+        let waiting = self.paused.clone();
         snapshot.inventory = Box::new(move || {
             let (hold, held) = mpsc::channel();
             drop(waiting.send(hold));
@@ -56,7 +65,12 @@ impl RawStateMachine for PausingMachine {
     }
 
     fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        assert!(
+            !self.has_initial_state,
+            "only the initial state is restored"
+        );
+        self.has_initial_state = true;
+        Ok(())
     }
 }
 
@@ -85,7 +99,11 @@ impl TestCluster {
         let dir = tempfile::tempdir().expect("temp dir should be created");
         let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
         let shared = Arc::clone(&files);
-        let factory = move || PausingMachine(Arc::clone(&shared), sender.clone());
+        let factory = move || PausingMachine {
+            files: Arc::clone(&shared),
+            paused: sender.clone(),
+            has_initial_state: false,
+        };
         let started = options_in(&dir.path().join("data")).start(
             Machine::CLUSTER_NAME,
             Default::default(),

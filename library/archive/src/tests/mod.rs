@@ -24,10 +24,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use littleraft::config::Config;
 use littleraft::disk::MemoryDisk;
+use littleraft::internal::to_unix_nanos;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Builder, Context, Replica};
-use littleraft_engine::context::to_unix_nanos;
 use minicbor::bytes::ByteVec;
 
 use self::store::FaultyStore;

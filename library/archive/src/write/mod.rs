@@ -20,8 +20,8 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use littleraft::Replica;
+use littleraft::internal::Backoff;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::Backoff;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;

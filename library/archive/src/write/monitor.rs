@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use littleraft::Replica;
+use littleraft::internal::Backoff;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::Backoff;
 
 use super::job::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};

@@ -1,41 +1,30 @@
 //! Configures and starts a replica.
-//!
-//! `host.rs` turns the settings into the resources of a node, and `driver.rs` runs that node.
 
-mod driver;
-mod host;
-mod idle;
-mod repair;
+mod launch;
 
 use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
-use littleraft_core::message::InstallSnapshot;
-use littleraft_core::{Member, Message, ReplicaId, Timing};
-use littleraft_engine::EngineConfig;
-use littleraft_engine::error::{StartError, StorageError};
-use littleraft_engine::event::{Event, Listener, Observer};
-use littleraft_engine::join::{BootstrapCheck, Mode};
-use littleraft_engine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
-#[cfg(feature = "net")]
-use littleraft_net::Tls;
-
+use littleraft_core::{Member, ReplicaId, Timing};
 use littleraft_wal::{Disk, RealDisk};
 
-use self::driver::Driver;
-use crate::cancel::Cancellation;
 use crate::config::Config;
-use crate::members::{MemberRules, bad_address, to_members};
-#[cfg(feature = "testing")]
-use crate::partition::Partition;
+use crate::error::StartError;
+use crate::join::{BootstrapCheck, Mode};
+use crate::membership::{MemberRules, bad_address, to_members};
 use crate::replica::Replica;
-use crate::runtime::{Runtime, RuntimeSettings};
-use crate::status::Status;
+use crate::state_machine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
+use crate::state_machine::witness::Witness;
+use crate::status::event::Listener;
 use crate::status::shared::SharedStatus;
+use crate::status::{Event, Status};
 use crate::transport::Cluster;
-use crate::witness::Witness;
+use crate::transport::partition::Partition;
+
+#[cfg(feature = "net")]
+use littleraft_net::Tls;
 
 impl<M: RawStateMachine> Replica<M> {
     /// Returns a builder for the replica with the given id, which must be nonzero and unique within
@@ -64,16 +53,12 @@ pub struct Builder<M> {
     state_dir: Option<PathBuf>,
     imports: bool,
     before_repair: Option<Box<dyn FnMut() + Send>>,
-    /// Set when a stop is requested, which interrupts a repair.
-    stopping: Cancellation,
     listen: Vec<String>,
     #[cfg(feature = "net")]
     tls: Option<Tls>,
     timing: Timing,
-    engine: EngineConfig,
     custom_disk: Option<Arc<dyn Disk>>,
-    cluster: Option<Arc<dyn Cluster>>,
-    #[cfg(feature = "testing")]
+    cluster: Option<Box<dyn Cluster>>,
     partition: Partition,
     listeners: Vec<Listener>,
     /// Set at startup.
@@ -82,9 +67,6 @@ pub struct Builder<M> {
 }
 
 littleraft_core::impl_debug!(Builder<M> { id, members, config });
-
-/// The minimum size of a snapshot chunk under a rate limit.
-const CHUNK_BYTES_MIN: usize = 1 << 10;
 
 impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
@@ -100,15 +82,12 @@ impl<M: RawStateMachine> Builder<M> {
             state_dir: None,
             imports: false,
             before_repair: None,
-            stopping: Cancellation::default(),
             listen: Vec::new(),
             #[cfg(feature = "net")]
             tls: None,
             timing: Timing::default(),
-            engine: EngineConfig::default(),
             custom_disk: None,
             cluster: None,
-            #[cfg(feature = "testing")]
             partition: Partition::default(),
             listeners: Vec::new(),
             status: Arc::default(),
@@ -162,6 +141,33 @@ impl<M: RawStateMachine> Builder<M> {
         self.mode = Mode::Join;
         self.join_at = addresses.into_iter().map(|it| it.to_string()).collect();
         self
+    }
+
+    /// Starts the replica at `address` without a cluster, instead of setting
+    /// [`members`](Self::members) or [`join`](Self::join).
+    ///
+    /// The replica waits until it is [initialized](Replica::initialize), or until a cluster with
+    /// the same [token](crate::config::Config::token) [adds](Replica::change_members) its
+    /// id and address. Until then, it does not vote, and requests wait as they do for a leader.
+    /// A replica that already belongs to a cluster resumes as its member, even if it has lost its
+    /// data.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let hub = littleraft::transport::MemoryCluster::new();
+    /// # let builder = |id: u64| littleraft::Replica::builder(id).cluster(hub.link(id))
+    /// #     .disk(littleraft::disk::MemoryDisk::new());
+    /// let first = builder(1).idle("first:7001").start(Counter::default)?;
+    /// let second = builder(2).idle("second:7001").start(Counter::default)?;
+    /// first.initialize([(1, "first:7001"), (2, "second:7001")]).wait()?;
+    /// assert_eq!(second.propose(1).wait()?, 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn idle(mut self, address: impl ToString) -> Self {
+        self.mode = Mode::Idle;
+        self.address(address)
     }
 
     /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
@@ -273,6 +279,14 @@ impl<M: RawStateMachine> Builder<M> {
         self
     }
 
+    /// Calls `hook` before each [repair](crate::config::Config::self_healing), once the state
+    /// machine has been dropped. The hook may block until all other code has closed the state's
+    /// files. Requests fail immediately while it runs, so that it never waits for one.
+    pub fn before_repair(mut self, hook: impl FnMut() + Send + 'static) -> Self {
+        self.before_repair = Some(Box::new(hook));
+        self
+    }
+
     /// Keeps the log, the snapshots and the member file on a custom [`Disk`], such as a
     /// [`MemoryDisk`](crate::disk::MemoryDisk), instead of the local file system.
     ///
@@ -286,7 +300,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Uses a custom transport instead of the built-in TCP transport. See [`Cluster`].
     pub fn cluster(mut self, cluster: impl Cluster) -> Self {
-        self.cluster = Some(Arc::new(cluster));
+        self.cluster = Some(Box::new(cluster));
         self
     }
 
@@ -333,6 +347,9 @@ impl<M: RawStateMachine> Builder<M> {
     /// which must fit into half a message. Every replica then
     /// [restores](crate::StateMachine::restore) that state or its latest snapshot, and replays the
     /// log.
+    ///
+    /// The factory runs on the replica's thread, so it must capture anything thread-local that it
+    /// needs, such as a handle to an async runtime.
     ///
     /// This method never waits for a peer. A replica that needs its peers to bootstrap or join
     /// continues in the background, and [`Replica::started`] returns the outcome.
@@ -384,28 +401,8 @@ impl<M: RawStateMachine> Builder<M> {
                     format!("cannot create {}: {error}", dir.display()),
                 )
             })?;
-            open(dir).map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => StorageError::Corrupt(error.to_string().into()),
-                _ => error.into(),
-            })
+            open(dir)
         })
-    }
-
-    fn launch(
-        mut self,
-        factory: impl FnMut(&Path) -> Result<M, StorageError> + Send + 'static,
-    ) -> Result<Replica<M>, StartError> {
-        self.check()?;
-        if let Some(repairer) = self.plan_repairs() {
-            repairer.check_layout()?;
-        } else {
-            tracing::warn!(
-                id = %self.id,
-                "corruption is not repaired, because self-healing is off or a durable state \
-                 machine is used with a custom disk"
-            );
-        }
-        Driver::start(self, Box::new(factory))
     }
 
     /// Fills in derived settings, and returns an error if the settings are invalid.
@@ -440,53 +437,6 @@ impl<M: RawStateMachine> Builder<M> {
         address.cloned().unwrap_or_default()
     }
 
-    /// Returns the custom transport or a new TCP transport, which has not been started.
-    fn transport(&self) -> Result<Arc<dyn Cluster>, StartError> {
-        match &self.cluster {
-            Some(custom) => Ok(custom.clone()),
-            #[cfg(feature = "net")]
-            None => Ok(Arc::new(crate::transport::TcpCluster::new(
-                self.listen.clone(),
-                self.tls.clone(),
-            ))),
-            #[cfg(not(feature = "net"))]
-            None => Err(StartError::Config(
-                "this build has no transport; enable the feature `net`, or set `cluster`".into(),
-            )),
-        }
-    }
-
-    /// Returns a runtime without an engine.
-    fn create_runtime(&self, max_message_bytes: usize) -> Arc<Runtime<M>> {
-        let settings = RuntimeSettings {
-            timeout: self.config.timeout,
-            chunk_bytes: self.chunk_bytes(max_message_bytes),
-            stopping: self.stopping.clone(),
-            #[cfg(feature = "testing")]
-            partition: self.partition.clone(),
-        };
-        let observer = Observer::new(self.id, self.listeners.clone());
-        let status = SharedStatus::new(
-            self.id,
-            self.timing,
-            observer,
-            self.plan_repairs().is_some(),
-        );
-        let runtime = Runtime::new(status, settings);
-        self.status.get_or_init(|| Arc::downgrade(&runtime.status));
-        Arc::new(runtime)
-    }
-
-    /// Returns the snapshot chunk size. Under a rate limit, chunks are kept small so that they are
-    /// sent often, and the transfer is not mistaken for a stalled transfer.
-    fn chunk_bytes(&self, max_message_bytes: usize) -> usize {
-        let in_a_tenth_of_a_second = |rate: u64| (rate / 10) as usize;
-        let rate = self.config.snapshot_rate;
-        let slowly = rate.map_or(usize::MAX, in_a_tenth_of_a_second);
-        let chunk_bytes = InstallSnapshot::DATA_BYTES_MAX.min(slowly.max(CHUNK_BYTES_MIN));
-        chunk_bytes.min(max_message_bytes / 2)
-    }
-
     fn chosen_disk(&self) -> Arc<dyn Disk> {
         let disk = self.custom_disk.clone();
         disk.unwrap_or_else(|| Arc::new(RealDisk))
@@ -501,11 +451,6 @@ impl<M: RawStateMachine> Builder<M> {
         let dir = self.state_dir.clone();
         dir.unwrap_or_else(|| self.chosen_data_dir().join("state"))
     }
-}
-
-/// Returns the size limit of an encoded command, given that of a message.
-fn max_command_bytes(max_message_bytes: usize) -> usize {
-    max_message_bytes - (2 * Message::OVERHEAD_BYTES).min(max_message_bytes / 2)
 }
 
 impl Builder<Witness> {

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::{self, Path, PathBuf};
 
-use littleraft_engine::error::StartError;
-
 use super::Repairer;
+use crate::error::StartError;
 
 impl Repairer {
     /// Checks the layout before any file is created.

@@ -1,13 +1,13 @@
 //! Repairs a corrupt log without any peer, if the member's own state covers the corruption.
 
 use littleraft_core::{LogId, SnapshotMeta};
-use littleraft_engine::error::StorageError;
-use littleraft_engine::persisted_meta;
-use littleraft_engine::raw::{Kind, RawStateMachine};
 use littleraft_wal::{SnapshotStore, Wal, drop_corrupt_prefix};
 
 use super::{RepairError, Repairer};
-use crate::storage::wal::open_failed;
+use crate::error::StorageError;
+use crate::state_machine::raw::{Kind, RawStateMachine};
+use crate::storage::open_failed;
+use crate::storage::reconcile::persisted_meta;
 
 impl Repairer {
     /// Compacts the log up to the member's state, and returns whether that removed the corruption.

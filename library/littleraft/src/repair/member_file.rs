@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_core::{Codec, Identity, Member, Membership, codec};
-use littleraft_engine::error::StartError;
 use minicbor::{Decode, Encode};
 
 use super::Repairer;
+use crate::error::StartError;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
 const HEADER: &[u8] =

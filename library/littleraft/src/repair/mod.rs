@@ -9,19 +9,20 @@
 //! The only local remedy is to drop a corrupt log prefix that the state covers (`local.rs`). A
 //! diverged state is never repaired, because that would hide a bug in `apply`.
 
-mod error;
 mod layout;
 mod local;
 mod member_file;
 mod quarantine;
-mod writer;
+pub(crate) mod writer;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use littleraft_wal::{Disk, RealDisk};
 
-pub use self::error::RepairError;
+use crate::error::{StartError, StorageError};
+
 pub use self::member_file::MemberFile;
 pub use self::writer::MemberFileWriter;
 
@@ -59,4 +60,33 @@ impl Repairer {
             repairs_per_day: u32::MAX,
         }
     }
+}
+
+/// The reason why a repair is abandoned. No data was moved, unless the disk failed during the move.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RepairError {
+    /// The member file is missing, lists no peers or describes another cluster.
+    #[error("no other member is known that has the data")]
+    Alone,
+    /// The daily limit of repairs has been reached.
+    #[error("it was repaired {0} times within a day already; check its disk and memory")]
+    TooOften(u32),
+    /// The other members have lost entries that this member has.
+    #[error("it may have the only complete copy of the data")]
+    LastCopy,
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The member file cannot be used.
+    #[error(transparent)]
+    MemberFile(#[from] StartError),
+    /// A file cannot be moved aside.
+    #[error("{} can't be moved aside: {source}", path.display())]
+    NotMoved {
+        /// The file or directory.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
 }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use littleraft_core::ReplicaId;
-use littleraft_engine::Corruption;
 use littleraft_wal::CorruptDirectory;
 
-use super::member_file::RepairRecord;
-use super::{CORRUPT_DATA, MemberFile, RepairError, Repairer};
-use crate::storage::wal::open_failed;
+use super::member_file::{MemberFile, RepairRecord};
+use super::{CORRUPT_DATA, RepairError, Repairer};
+use crate::error::corruption::Corruption;
+use crate::storage::open_failed;
 
 /// The name prefix of each repair's directory in [`CORRUPT_DATA`].
 const REPAIR_PREFIX: &str = "raft-repair-";
@@ -64,8 +64,8 @@ impl Repairer {
         let (cause, to) = (corruption.to_string(), self.dir.join(&name));
         self.disk.remove_dir(&to).map_err(not_moved(&to))?;
         self.disk.create_dir(&to).map_err(not_moved(&to))?;
-        // The repair counts toward the daily limit only after the move, because a crash during the
-        // move makes the next start repeat it.
+        // A record without old data does not count toward the daily limit, because a crash during
+        // the move makes the next start repeat it.
         self.record_repair(&mut file, &cause, now, None);
         // Move the state first, so that a crash cannot leave it next to an empty log.
         if let Some(state) = &self.state {

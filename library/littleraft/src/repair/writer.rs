@@ -1,15 +1,64 @@
 //! Keeps the member file of a running member up to date, and completes its repair.
 
 use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use littleraft_core::{Identity, Membership};
-use littleraft_engine::error::StopReason;
-use littleraft_engine::event::{Event, Repair};
 
 use super::Repairer;
 use super::member_file::{MemberFile, RepairRecord};
+use crate::channel::Receiver;
+use crate::error::StopReason;
+use crate::host::TaskKind;
 use crate::status::shared::SharedStatus;
+use crate::status::{Event, Repair};
+use crate::time::Backoff;
+use crate::workers::Workers;
+
+/// The delay before a failed write is repeated.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+
+/// A writer that a worker uses while the member runs, and the member itself before and after that.
+#[derive(Clone)]
+pub(crate) struct SharedMemberFile(Arc<Mutex<MemberFileWriter>>);
+
+impl SharedMemberFile {
+    /// Records the membership after each request, and retries until that succeeds. Cancel-safe.
+    pub(crate) async fn keep_current(self, mut requests: Receiver<()>, workers: Workers) {
+        let Workers { host, status, .. } = workers.clone();
+        let record = move || self.record(&status, host.unix_time());
+        while requests.ready().await {
+            let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+            loop {
+                requests.take_all();
+                match workers.run(TaskKind::MemberFile, record.clone()).await {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    Err(error) => workers.warn(format!("cannot write the member file: {error}")),
+                }
+                workers
+                    .host
+                    .timeout(backoff.advance(), requests.ready())
+                    .await;
+            }
+        }
+    }
+
+    /// See [`MemberFileWriter::record`].
+    pub(crate) fn record(&self, status: &SharedStatus, now: Duration) -> bool {
+        self.lock().record(status, now)
+    }
+
+    pub(crate) fn last_repair(&self) -> Option<Repair> {
+        self.lock().last_repair()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, MemberFileWriter> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// The writer of a running member's member file.
 pub struct MemberFileWriter {
@@ -35,9 +84,13 @@ impl MemberFileWriter {
         }
     }
 
+    pub(crate) fn share(self) -> SharedMemberFile {
+        SharedMemberFile(Arc::new(Mutex::new(self)))
+    }
+
     /// Records the membership or the removal of a replica. Returns `false` if a write has
     /// failed, and must be repeated. `now` is the time since the Unix epoch.
-    pub fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
+    fn record(&mut self, status: &SharedStatus, now: Duration) -> bool {
         let own = status.get();
         let members = own.membership();
         if self.written.as_ref() != Some(&members) {
@@ -51,11 +104,6 @@ impl MemberFileWriter {
             self.repairer.remove_outer_copy();
         }
         !self.has_failed
-    }
-
-    /// Returns the membership that was last recorded, unless its write has failed.
-    pub fn written(&self) -> Option<&Membership> {
-        self.written.as_ref()
     }
 
     /// Returns the latest repair, which may still be in progress.
@@ -76,6 +124,7 @@ impl MemberFileWriter {
         events
     }
 
+    /// Updates the file in memory. If that ends a repair, the old data is deleted.
     fn adopt(&mut self, members: Membership, now: Duration) -> Vec<Event> {
         let id = self.identity.member_id();
         let Some(own) = members.member(id.replica).filter(|_| members.contains(id)) else {

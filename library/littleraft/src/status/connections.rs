@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_core::{Member, ReplicaId};
 
@@ -15,14 +15,14 @@ pub(super) struct Connections(BTreeMap<ReplicaId, Peer>);
 #[derive(Default)]
 struct Peer {
     error: Option<Arc<str>>,
-    reported_at: Option<Instant>,
+    reported_at: Option<Duration>,
     /// Whether the last report was a failure.
     is_reported: bool,
 }
 
 impl Connections {
     /// Records a failure, and returns whether to report it.
-    pub(super) fn failed(&mut self, now: Instant, id: ReplicaId, error: Arc<str>) -> bool {
+    pub(super) fn failed(&mut self, now: Duration, id: ReplicaId, error: Arc<str>) -> bool {
         let peer = self.0.entry(id).or_default();
         peer.error = Some(error);
         let is_due = peer
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn flapping_peer_is_reported_once_per_interval() {
-        let (mut connections, start, id) = (Connections::default(), Instant::now(), ReplicaId(2));
+        let (mut connections, start, id) = (Connections::default(), Duration::ZERO, ReplicaId(2));
         let members = [Member::voter(2, "b")];
         for (seconds, is_reported) in [(0, true), (1, false), (59, false), (60, true)] {
             let now = start + Duration::from_secs(seconds);

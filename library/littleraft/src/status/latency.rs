@@ -1,7 +1,7 @@
 //! Tracks network and disk latency.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_core::ReplicaId;
 
@@ -15,13 +15,13 @@ pub(crate) struct LatencyTracker {
     pub(crate) round_trips: BTreeMap<ReplicaId, Duration>,
     /// The maximum fsync latency in the current and the previous window, and the start time of the
     /// current window.
-    flushes: (Duration, Duration, Option<Instant>),
+    flushes: (Duration, Duration, Option<Duration>),
 }
 
 impl LatencyTracker {
-    pub(crate) fn flushed(&mut self, now: Instant, time: Duration) {
+    pub(crate) fn flushed(&mut self, now: Duration, time: Duration) {
         let (longest, before, started_at) = &mut self.flushes;
-        if now.saturating_duration_since(*started_at.get_or_insert(now)) >= PERIOD {
+        if now.saturating_sub(*started_at.get_or_insert(now)) >= PERIOD {
             (*before, *longest, *started_at) = (*longest, Duration::ZERO, Some(now));
         }
         *longest = time.max(*longest);
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn slow_fsync_expires_after_two_periods() {
-        let (mut latency, started_at) = (LatencyTracker::default(), Instant::now());
+        let (mut latency, started_at) = (LatencyTracker::default(), Duration::ZERO);
         let maxima = [(0, 300), (1, 2), (2, 2)].map(|(periods, millis)| {
             latency.flushed(started_at + periods * PERIOD, Duration::from_millis(millis));
             latency.flush().as_millis()

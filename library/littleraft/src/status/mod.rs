@@ -1,14 +1,15 @@
 //! Replica status and events, for monitoring.
 
 mod connections;
+pub(crate) mod event;
 mod latency;
 pub(crate) mod shared;
 mod types;
 
+pub use self::event::{Event, Repair};
+pub use crate::replicated::digests::DigestMismatch;
 pub use littleraft_core::{
     Campaign, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,
 };
-pub use littleraft_engine::DigestMismatch;
-pub use littleraft_engine::event::{Event, Repair};
 
 pub use self::types::{ApplyError, Follower, Status};

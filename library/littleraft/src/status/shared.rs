@@ -2,26 +2,26 @@
 
 use std::cmp::Reverse;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Duration;
 
-use littleraft_core::{Member, ReplicaId, State, Timing};
-use littleraft_engine::context::from_unix_nanos;
-use littleraft_engine::error::{JoinError, JoinRejection, Rejected, StopReason, Unavailable};
-use littleraft_engine::event::{Event, Observer, Repair};
-use littleraft_engine::pending::{Pending, Responder};
-use littleraft_engine::raw::RawStateMachine;
-use littleraft_engine::{Applier, Corruption, DigestMismatch, Engine};
+use littleraft_core::join::JoinRejection;
+use littleraft_core::{Member, Raft, ReplicaId, State, Timing};
 
 use super::connections::Connections;
+use super::event::{Event, Observer, Repair};
 use super::latency::LatencyTracker;
 use super::types::{ApplyError, Follower, Status};
-use crate::clock;
+use crate::error::corruption::Corruption;
+use crate::error::{JoinError, Rejected, StopReason, Unavailable};
+use crate::host::Host;
+use crate::pending::{Pending, Responder};
+use crate::replicated::digests::DigestMismatch;
+use crate::time::from_unix_nanos;
 
 /// The shared status of a replica. The replica's threads write it, and the replica's handles read
 /// it.
-pub struct SharedStatus {
+pub(crate) struct SharedStatus {
     inner: Mutex<Inner>,
     /// Receives the events.
     pub observer: Observer,
@@ -29,25 +29,14 @@ pub struct SharedStatus {
     is_self_healing: bool,
 }
 
-littleraft_core::impl_debug!(SharedStatus);
-
 /// The states of a replica's lifecycle.
 enum Phase {
-    /// The first engine has not started yet.
+    /// The replica has not run as a member yet.
     Opening,
     Running,
-    /// The engine has ended for this reason, and a repair is expected to replace it.
+    /// The member has stopped for this reason, and a repair is expected to restart it.
     Repairing(StopReason, Repair),
     Stopped(StopReason),
-}
-
-/// The indices that the applier publishes directly, before it completes the corresponding requests.
-#[derive(Default)]
-struct ApplierProgress {
-    /// The last applied index.
-    applied: Arc<AtomicU64>,
-    /// The last index at which a majority had the same digest.
-    last_matching_digest: Arc<AtomicU64>,
 }
 
 /// A callback that checks a status on behalf of a waiting caller, and returns `true` when the wait
@@ -57,8 +46,8 @@ type Condition = Box<dyn FnMut(&Status) -> bool + Send>;
 struct Inner {
     phase: Phase,
     status: Status,
-    applier: ApplierProgress,
-    /// The monotonic time at which the engine started. The time of last contact has this value
+    host: Arc<dyn Host>,
+    /// The monotonic time at which the member started. The time of last contact has this value
     /// until the replica's first contact with the cluster.
     started_at: u64,
     /// The monotonic time of the last contact with the cluster.
@@ -74,44 +63,45 @@ struct Inner {
 
 impl SharedStatus {
     /// Returns the status of a replica that has not started.
-    pub fn new(id: ReplicaId, timing: Timing, observer: Observer, is_self_healing: bool) -> Self {
+    pub(crate) fn new(
+        id: ReplicaId,
+        timing: Timing,
+        observer: Observer,
+        host: Arc<dyn Host>,
+        is_self_healing: bool,
+    ) -> Self {
         Self {
-            inner: Mutex::new(Inner::new(id, timing)),
+            inner: Mutex::new(Inner::new(id, timing, host)),
             observer,
             is_self_healing,
         }
     }
 
-    /// Publishes the status of a new engine. The waiters are kept, and the revision keeps rising.
-    pub(crate) fn engine_started<M: RawStateMachine>(
-        &self,
-        engine: &Engine<M>,
-        applier: &Applier<M>,
-        repair: Option<Repair>,
-    ) {
-        let (raft, config) = (engine.raft(), engine.raft().config());
+    /// Publishes the status of a member that starts. The waiters are kept, and the revision rises.
+    pub(crate) fn member_started(&self, raft: &Raft, time_ahead: u64, repair: Option<Repair>) {
+        let config = raft.config();
         self.change(|inner| {
             inner.phase = Phase::Running;
             inner.status = Status {
                 cluster_id: config.cluster,
                 revision: inner.status.revision,
                 digest_mismatch: inner.status.digest_mismatch,
-                repair,
+                applied: raft.applied(),
+                repair: repair.clone(),
                 ..Status::new(config.id.replica, config.timing)
             };
             inner.status.set_membership(raft.membership());
-            inner.applier = ApplierProgress {
-                applied: applier.shared_applied(),
-                last_matching_digest: applier.last_matching_digest(),
-            };
             inner.started_at = raft.last_contact();
-            inner.publish(engine);
+            inner.publish(raft, time_ahead, None);
             true
         });
+        if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {
+            self.emit(&Event::Repair(repair));
+        }
     }
 
     /// Returns the current status.
-    pub fn get(&self) -> Status {
+    pub(crate) fn get(&self) -> Status {
         self.lock().get()
     }
 
@@ -147,7 +137,7 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes that a peer has rejected a connection from a replica without an engine.
+    /// Publishes that a peer has rejected a connection from a joining replica.
     pub(crate) fn set_rejected(&self, rejected: Rejected) {
         self.change(|inner| replace(&mut inner.status.rejected, Some(rejected)));
     }
@@ -157,19 +147,31 @@ impl SharedStatus {
     }
 
     /// Publishes why applying is paused, if it is.
-    pub fn set_apply_error(&self, error: Option<ApplyError>) {
+    pub(crate) fn set_apply_error(&self, error: Option<ApplyError>) {
         self.set(|status| &mut status.apply_error, error);
     }
 
     /// Publishes why the last snapshot has failed, if it has.
-    pub fn set_snapshot_error(&self, error: Option<Arc<str>>) {
+    pub(crate) fn set_snapshot_error(&self, error: Option<Arc<str>>) {
         self.set(|status| &mut status.snapshot_error, error);
     }
 
-    /// Logs and publishes a digest mismatch.
-    pub(crate) fn report_digest_mismatch(&self, mismatch: DigestMismatch) {
-        self.observer.warn(mismatch.to_string());
-        self.set(|status| &mut status.digest_mismatch, Some(mismatch));
+    pub(crate) fn set_applied(&self, index: u64) {
+        self.lock().status.applied = index;
+    }
+
+    /// Publishes the results of the digest comparisons, and logs a new mismatch.
+    pub(crate) fn set_digests(&self, last_match: u64, mismatch: Option<DigestMismatch>) {
+        let mut inner = self.lock();
+        inner.status.last_matching_digest = last_match;
+        if let Some(new) = mismatch
+            && mismatch != inner.status.digest_mismatch
+            && inner.is_running()
+        {
+            drop(inner);
+            self.observer.warn(new.to_string());
+            self.set(|status| &mut status.digest_mismatch, mismatch);
+        }
     }
 
     fn set<T: PartialEq>(&self, field: fn(&mut Status) -> &mut T, value: T) {
@@ -189,7 +191,7 @@ impl SharedStatus {
     }
 
     /// Resolves with the first `Some` that `find` returns for a status, or with the stop reason.
-    pub fn when<T: Send + 'static>(
+    pub(crate) fn when<T: Send + 'static>(
         &self,
         mut find: impl FnMut(&Status) -> Option<T> + Send + 'static,
     ) -> Pending<T, StopReason> {
@@ -239,66 +241,77 @@ impl SharedStatus {
         }
     }
 
-    /// Publishes the engine's state after a step, and reports the events of that step.
-    pub fn update<M: RawStateMachine>(&self, engine: &Engine<M>, events: &[Event]) {
-        self.lock().publish(engine);
+    /// Publishes the state of the core after a step.
+    pub(crate) fn publish(
+        &self,
+        raft: &Raft,
+        time_ahead: u64,
+        others_form_majority: bool,
+        rejected: Option<&Rejected>,
+    ) {
+        let mut inner = self.lock();
+        inner.publish(raft, time_ahead, rejected);
+        inner.status.others_form_majority = others_form_majority;
+        drop(inner);
         self.evaluate_conditions();
-        events.iter().for_each(|event| self.emit(event));
     }
 
     /// Reports an event, unless it repeats a recent one.
-    pub fn emit(&self, event: &Event) {
+    pub(crate) fn emit(&self, event: &Event) {
         if self.record(event) {
             self.observer.emit(event);
         }
     }
 
-    /// Records what an event shows about the network, and returns whether to report the event.
+    /// Records what an event shows about the disk or the network, and returns whether to report the event.
     fn record(&self, event: &Event) -> bool {
         match event {
+            Event::Synced(latency) => {
+                let mut inner = self.lock();
+                let now = inner.uptime();
+                inner.latency.flushed(now, *latency);
+                true
+            }
             Event::RoundTrip(id, time) => {
                 self.lock().latency.round_trips.insert(*id, *time);
                 true
             }
             Event::Disconnected(id, error) => {
                 let mut inner = self.lock();
+                let now = inner.uptime();
                 inner.status.members.iter().any(|member| member.id == *id)
-                    && inner.connections.failed(Instant::now(), *id, error.clone())
+                    && inner.connections.failed(now, *id, error.clone())
             }
             Event::Reconnected(id) => self.lock().connections.connected(*id),
             _ => true,
         }
     }
 
-    /// Records the latency of an fsync of the log.
-    pub fn flushed(&self, time: Duration) {
-        self.lock().latency.flushed(Instant::now(), time);
-    }
-
     /// Returns the time since the last contact with the cluster.
-    pub fn since_last_contact(&self) -> Duration {
+    pub(crate) fn since_last_contact(&self) -> Duration {
         self.lock().since_last_contact()
     }
 
-    /// Publishes why the engine stops. A repair follows if the reason is corruption. Only the first
-    /// call for each engine has an effect.
-    pub fn engine_stopped(&self, reason: StopReason) {
+    /// Publishes why the member stops. A repair follows if the reason is corruption. Only the first
+    /// call for each run has an effect.
+    pub(crate) fn member_stopped(&self, reason: StopReason) {
         let corruption = Corruption::of(&reason).filter(|_| self.is_self_healing);
+        let now = from_unix_nanos(self.lock().host.now().wall);
         let phase = match corruption {
-            Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), SystemTime::now())),
+            Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), now)),
             None => Phase::Stopped(reason),
         };
         self.enter(phase, |old| matches!(old, Phase::Opening | Phase::Running));
     }
 
     /// Publishes the final stop reason, even during a repair, unless there already is one.
-    pub fn stopped(&self, reason: StopReason) {
+    pub(crate) fn stopped(&self, reason: StopReason) {
         self.enter(Phase::Stopped(reason), |old| {
             !matches!(old, Phase::Stopped(_))
         });
     }
 
-    /// Enters a phase without an engine, if `may_leave` accepts the current phase.
+    /// Enters a phase in which the member is not running, if `may_leave` accepts the current phase.
     fn enter(&self, phase: Phase, may_leave: fn(&Phase) -> bool) {
         let event = match &phase {
             Phase::Stopped(reason) => Some(Event::Stopped(reason.clone())),
@@ -310,28 +323,25 @@ impl SharedStatus {
         }
     }
 
-    /// Returns whether the engine has stopped for a repair.
-    pub fn is_repairing(&self) -> bool {
+    /// Returns whether the member has stopped for a repair.
+    pub(crate) fn is_repairing(&self) -> bool {
         matches!(self.lock().phase, Phase::Repairing(..))
     }
 
-    /// Returns why a queue is closed. A stop is final, so if the replica has not stopped, the cause
-    /// was a repair, even if that has ended in the meantime.
-    pub fn unavailable(&self) -> Unavailable {
+    /// Returns why a request has not reached a leader.
+    pub(crate) fn unavailable(&self) -> Unavailable {
         let inner = self.lock();
-        match (&inner.phase, &inner.status.rejected) {
-            (Phase::Stopped(_), _) => Unavailable::Stopped,
-            (Phase::Opening, Some(rejected)) => Unavailable::Rejected(rejected.clone()),
-            (Phase::Opening, None) => match &inner.status.joining {
-                Some(reason) => Unavailable::Joining(reason.clone().into()),
-                None => Unavailable::NoLeader,
-            },
-            _ => Unavailable::Repairing,
+        match (&inner.phase, &inner.status.rejected, &inner.status.joining) {
+            (Phase::Stopped(_), ..) => Unavailable::Stopped,
+            (Phase::Repairing(..), ..) => Unavailable::Repairing,
+            (_, Some(rejected), _) => Unavailable::Rejected(rejected.clone()),
+            (_, _, Some(reason)) => Unavailable::Joining(reason.clone().into()),
+            _ => Unavailable::NoLeader,
         }
     }
 
-    /// Returns why the engine has ended, even if a repair follows.
-    pub fn stop_reason(&self) -> Option<StopReason> {
+    /// Returns why the member has ended, even if a repair follows.
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
         match &self.lock().phase {
             Phase::Opening | Phase::Running => None,
             Phase::Repairing(reason, _) | Phase::Stopped(reason) => Some(reason.clone()),
@@ -344,12 +354,12 @@ impl SharedStatus {
 }
 
 impl Inner {
-    fn new(id: ReplicaId, timing: Timing) -> Self {
-        let now = clock::now();
+    fn new(id: ReplicaId, timing: Timing, host: Arc<dyn Host>) -> Self {
+        let now = host.now();
         Self {
             phase: Phase::Opening,
             status: Status::new(id, timing),
-            applier: ApplierProgress::default(),
+            host,
             started_at: 0,
             contact: 0,
             time_ahead: now.wall.wrapping_sub(now.monotonic),
@@ -364,6 +374,10 @@ impl Inner {
         matches!(self.phase, Phase::Running)
     }
 
+    fn uptime(&self) -> Duration {
+        Duration::from_nanos(self.host.monotonic())
+    }
+
     fn enter(&mut self, phase: Phase) -> bool {
         self.phase = phase;
         self.status.leader = None;
@@ -373,22 +387,17 @@ impl Inner {
         true
     }
 
-    fn publish<M: RawStateMachine>(&mut self, engine: &Engine<M>) {
-        let (raft, rejected) = (engine.raft(), engine.rejected_by());
+    fn publish(&mut self, raft: &Raft, time_ahead: u64, rejected: Option<&Rejected>) {
         self.contact = raft.last_contact();
-        self.time_ahead = engine.time_ahead();
+        self.time_ahead = time_ahead;
         if raft.state() != State::Leader {
             self.latency.round_trips.clear();
         }
         let (status, membership) = (&mut self.status, raft.membership());
-        if !matches!(self.phase, Phase::Running) {
-            return;
-        }
         status.last_index = raft.last().index;
         status.durable = raft.durable();
         status.election_timeout = raft.election_timeout();
         status.committed = raft.committed();
-        status.others_form_majority = engine.others_form_majority();
         status.is_voter = raft.is_committed_voter();
         status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
         status.followers.clear();
@@ -434,7 +443,7 @@ impl Inner {
     fn since_last_contact(&self) -> Duration {
         // The state that a repair produces is unrelated to any earlier contact.
         if self.contact > self.started_at && !matches!(self.phase, Phase::Repairing(..)) {
-            Duration::from_nanos(clock::monotonic().saturating_sub(self.contact))
+            Duration::from_nanos(self.host.monotonic().saturating_sub(self.contact))
         } else {
             Duration::MAX
         }
@@ -443,14 +452,12 @@ impl Inner {
     /// Builds the public status. Any index that is lower than the applied index is raised to match
     /// it, because the applier may publish its progress before the Raft thread does.
     fn get(&self) -> Status {
-        let applied = self.applier.applied.load(Ordering::Acquire);
+        let applied = self.status.applied;
         let mut status = Status {
             last_index: self.status.last_index.max(applied),
             durable: self.status.durable.max(applied),
             committed: self.status.committed.max(applied),
-            applied,
-            time: from_unix_nanos(clock::monotonic().wrapping_add(self.time_ahead)),
-            last_matching_digest: self.applier.last_matching_digest.load(Ordering::Acquire),
+            time: from_unix_nanos(self.host.monotonic().wrapping_add(self.time_ahead)),
             since_last_contact: self.since_last_contact(),
             max_fsync_latency: self.latency.flush(),
             disconnected: self.connections.errors(&self.status.members),
@@ -489,12 +496,19 @@ fn replace<T: PartialEq>(field: &mut T, value: T) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::threads::RealHost;
 
     /// Returns the status of a newly started replica with the given applied index.
     fn shared(applied: u64) -> SharedStatus {
         let id = ReplicaId(1);
-        let shared = SharedStatus::new(id, Timing::default(), Observer::new(id, Vec::new()), false);
-        shared.lock().applier.applied = Arc::new(applied.into());
+        let shared = SharedStatus::new(
+            id,
+            Timing::default(),
+            Observer::new(id, Vec::new()),
+            Arc::new(RealHost),
+            false,
+        );
+        shared.set_applied(applied);
         shared
     }
 

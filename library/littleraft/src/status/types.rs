@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use littleraft_core::{Member, Membership, ReplicaId, State, Timing};
-use littleraft_engine::DigestMismatch;
-use littleraft_engine::error::{JoinError, Rejected, StopReason};
-use littleraft_engine::event::Repair;
 use serde::{Serialize, Serializer};
+
+use super::event::Repair;
+use crate::error::{JoinError, Rejected, StopReason};
+use crate::replicated::digests::DigestMismatch;
 
 /// A snapshot of a replica's status, returned by `Replica::status`. Errors are serialized as text.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -121,8 +122,7 @@ pub struct ApplyError {
 }
 
 impl ApplyError {
-    #[doc(hidden)]
-    pub fn new(index: u64, error: &io::Error) -> Self {
+    pub(crate) fn new(index: u64, error: &io::Error) -> Self {
         let (kind, message) = (error.kind(), error.to_string().into());
         Self {
             index,

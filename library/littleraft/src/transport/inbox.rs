@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 
 use littleraft_core::Message;
+
+use super::partition::Partition;
+use crate::channel::{Limit, Permit, Receiver, channel};
 
 /// The handle through which a [`Cluster`](crate::transport::Cluster) passes incoming traffic to its
 /// replica, from any thread or task. No method blocks, and clones are cheap. It may outlive the
@@ -12,13 +14,28 @@ use littleraft_core::Message;
 #[derive(Clone)]
 pub struct Inbox {
     address: Arc<str>,
-    target: Arc<dyn Deliver>,
+    push: Arc<dyn Fn(Incoming) + Send + Sync>,
 }
 
 impl Inbox {
-    pub(crate) fn new(address: &str, target: Arc<dyn Deliver>) -> Self {
+    /// Returns an inbox and its queue. At the limit, items are dropped, because Raft tolerates lost
+    /// messages and a transport repeats its reports.
+    pub(crate) fn new(address: &str, partition: Partition) -> (Self, Receiver<(Incoming, Permit)>) {
+        let (sender, receiver) = channel();
+        let limit = Limit::standard();
+        let push = Arc::new(move |incoming| {
+            let bytes = match &incoming {
+                Incoming::Message(message) => message.bytes(),
+                Incoming::Failure(..) => 0,
+            };
+            if !partition.is_cut_off()
+                && let Some(permit) = limit.acquire(bytes)
+            {
+                sender.send((incoming, permit));
+            }
+        });
         let address = address.into();
-        Self { address, target }
+        (Self { address, push }, receiver)
     }
 
     /// Returns the replica's own address, as it was configured at startup.
@@ -29,13 +46,13 @@ impl Inbox {
     /// Passes a message to the replica. The message is dropped if the replica's queue is full or
     /// the replica is not running.
     pub fn deliver(&self, message: impl Into<Box<Message>>) {
-        self.target.deliver(message.into());
+        (self.push)(Incoming::Message(message.into()));
     }
 
     /// Reports that recent messages to `address` may have been lost. The reason appears in the log
     /// and in [`Status::disconnected`](crate::status::Status::disconnected).
     pub fn unreachable(&self, address: &str, reason: impl fmt::Display) {
-        self.target.unreachable(address, reason.to_string().into());
+        self.report(address, PeerFailure::Unreachable(reason.to_string().into()));
     }
 
     /// Reports that the process at `address` has probably ended. If it was the leader, this replica
@@ -45,13 +62,17 @@ impl Inbox {
     /// timeout, a failed lookup or a full queue does not indicate a crash. False reports never
     /// affect safety, but cause a needless election if a majority makes them.
     pub fn crashed(&self, address: &str) {
-        self.target.crashed(address);
+        self.report(address, PeerFailure::Crashed);
     }
 
     /// Reports that the peer at `address` has rejected a connection, for example because of its
     /// version. While this replica has no leader, its status and errors include the reason.
     pub fn rejected(&self, address: &str, reason: impl fmt::Display) {
-        self.target.rejected(address, reason.to_string().into());
+        self.report(address, PeerFailure::Rejected(reason.to_string().into()));
+    }
+
+    fn report(&self, address: &str, failure: PeerFailure) {
+        (self.push)(Incoming::Failure(address.into(), failure));
     }
 }
 
@@ -61,26 +82,29 @@ impl fmt::Debug for Inbox {
     }
 }
 
-/// The methods of an [`Inbox`], without the type of the replica's state machine.
-pub(crate) trait Deliver: Send + Sync {
-    fn deliver(&self, message: Box<Message>);
-    fn unreachable(&self, address: &str, reason: Arc<str>);
-    fn crashed(&self, address: &str);
-    fn rejected(&self, address: &str, reason: Arc<str>);
+/// What a transport passes to its replica.
+pub(crate) enum Incoming {
+    Message(Box<Message>),
+    /// A failure of the peer at this address.
+    Failure(Box<str>, PeerFailure),
+}
+
+#[derive(Clone)]
+pub(crate) enum PeerFailure {
+    Unreachable(Arc<str>),
+    Crashed,
+    Rejected(Arc<str>),
 }
 
 /// Returns an inbox without a replica, which sends its messages to a channel and ignores reports.
-pub fn channel_inbox(address: &str, messages: Sender<Message>) -> Inbox {
-    Inbox::new(address, Arc::new(messages))
-}
-
-impl Deliver for Sender<Message> {
-    fn deliver(&self, message: Box<Message>) {
-        // An inbox may outlive its receiver.
-        let _ = self.send(*message);
+pub fn channel_inbox(address: &str, messages: std::sync::mpsc::Sender<Message>) -> Inbox {
+    Inbox {
+        address: address.into(),
+        push: Arc::new(move |incoming| {
+            if let Incoming::Message(message) = incoming {
+                // An inbox may outlive its receiver.
+                let _ = messages.send(*message);
+            }
+        }),
     }
-
-    fn unreachable(&self, _: &str, _: Arc<str>) {}
-    fn crashed(&self, _: &str) {}
-    fn rejected(&self, _: &str, _: Arc<str>) {}
 }

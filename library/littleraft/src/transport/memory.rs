@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use littleraft_core::{Message, ReplicaId};
 
-use super::{Cluster, Inbox};
+use super::Cluster;
+use super::inbox::Inbox;
 
 /// An in-process transport that passes each message directly to its recipient.
 ///
@@ -23,17 +23,10 @@ use super::{Cluster, Inbox};
 /// ```
 #[derive(Clone, Default)]
 pub struct MemoryCluster {
-    hub: Arc<Hub>,
+    links: Arc<RwLock<Links>>,
 }
 
 littleraft_core::impl_debug!(MemoryCluster);
-
-#[derive(Default)]
-struct Hub {
-    /// Incremented on every change, so that links can cache their routes.
-    version: AtomicU64,
-    links: Mutex<Links>,
-}
 
 #[derive(Default)]
 struct Links {
@@ -54,46 +47,30 @@ impl MemoryCluster {
             hub: self.clone(),
             id: id.into(),
             number: None,
-            routes: Mutex::default(),
         }
     }
 
     /// Drops all further messages from `from` to `to`. The opposite direction is unaffected.
     pub fn cut(&self, from: impl Into<ReplicaId>, to: impl Into<ReplicaId>) {
-        let link = (from.into(), to.into());
-        self.change(|links| {
-            links.cut.insert(link);
-        });
+        self.links().cut.insert((from.into(), to.into()));
     }
 
     /// Drops all further messages to and from `id`.
     pub fn isolate(&self, id: impl Into<ReplicaId>) {
         let id = id.into();
-        self.change(|links| {
-            let others = links.inboxes.values().filter(|(other, _)| *other != id);
-            let both = others.flat_map(|&(other, _)| [(id, other), (other, id)]);
-            links.cut.extend(both);
-        });
+        let links = &mut *self.links();
+        let others = links.inboxes.values().filter(|(other, _)| *other != id);
+        let both = others.flat_map(|&(other, _)| [(id, other), (other, id)]);
+        links.cut.extend(both);
     }
 
     /// Restores all links.
     pub fn heal(&self) {
-        self.change(|links| links.cut.clear());
+        self.links().cut.clear();
     }
 
-    fn change(&self, change: impl FnOnce(&mut Links)) {
-        let mut links = self.links();
-        change(&mut links);
-        self.hub.version.fetch_add(1, Ordering::Release);
-    }
-
-    fn links(&self) -> MutexGuard<'_, Links> {
-        let links = self.hub.links.lock();
-        links.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn version(&self) -> u64 {
-        self.hub.version.load(Ordering::Acquire)
+    fn links(&self) -> RwLockWriteGuard<'_, Links> {
+        self.links.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -101,47 +78,29 @@ impl MemoryCluster {
 struct MemoryLink {
     hub: MemoryCluster,
     id: ReplicaId,
-    /// The hub's version when this link was started.
+    /// Its start number, once it has started.
     number: Option<u64>,
-    routes: Mutex<Routes>,
-}
-
-/// A cache of the reachable replicas, which avoids contention on the hub's lock.
-#[derive(Default)]
-struct Routes {
-    inboxes: BTreeMap<String, (ReplicaId, Inbox)>,
-    version: u64,
-}
-
-impl MemoryLink {
-    fn routes(&self) -> MutexGuard<'_, Routes> {
-        let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
-        if routes.version != self.hub.version() {
-            let links = self.hub.links();
-            let inboxes = links.inboxes.values().rev();
-            routes.inboxes = inboxes
-                .map(|it| (it.1.address().into(), it.clone()))
-                .collect();
-            routes
-                .inboxes
-                .retain(|_, (to, _)| !links.cut.contains(&(self.id, *to)));
-            routes.version = self.hub.version();
-        }
-        routes
-    }
 }
 
 impl Cluster for MemoryLink {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.hub.change(|links| {
-            let number = *self.number.insert(self.hub.version());
-            links.inboxes.insert(number, (self.id, inbox));
-        });
+        let inboxes = &mut self.hub.links().inboxes;
+        let number = inboxes.keys().next_back().map_or(0, |last| last + 1);
+        inboxes.insert(number, (self.id, inbox));
+        self.number = Some(number);
         Ok(())
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        if let Some((_, inbox)) = self.routes().inboxes.get(address) {
+        let links = self
+            .hub
+            .links
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        let mut inboxes = links.inboxes.values();
+        if let Some((to, inbox)) = inboxes.find(|(_, inbox)| inbox.address() == address)
+            && !links.cut.contains(&(self.id, *to))
+        {
             inbox.deliver(message);
         }
     }
@@ -154,9 +113,7 @@ impl Cluster for MemoryLink {
 impl Drop for MemoryLink {
     fn drop(&mut self) {
         if let Some(number) = self.number {
-            self.hub.change(|links| {
-                links.inboxes.remove(&number);
-            });
+            self.hub.links().inboxes.remove(&number);
         }
     }
 }

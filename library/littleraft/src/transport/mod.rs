@@ -4,16 +4,20 @@
 
 pub(crate) mod inbox;
 mod memory;
+#[cfg_attr(not(feature = "testing"), allow(dead_code))]
+pub(crate) mod partition;
 #[cfg(feature = "net")]
 mod tcp;
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
+
+use self::partition::Partition;
+use crate::status::Event;
+use crate::status::event::Observer;
 
 pub use littleraft_core::message::MessageClass;
 pub use littleraft_core::{Codec, Message};
 
-pub(crate) use self::inbox::Deliver;
 pub use self::inbox::Inbox;
 pub use self::memory::MemoryCluster;
 #[cfg(feature = "net")]
@@ -56,5 +60,29 @@ pub trait Cluster: Send + Sync + 'static {
 impl fmt::Debug for dyn Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Cluster")
+    }
+}
+
+/// The sending side of the transport, which the Raft loop and the log worker share.
+pub(crate) struct Network {
+    pub(crate) cluster: Box<dyn Cluster>,
+    pub(crate) observer: Observer,
+    pub(crate) partition: Partition,
+}
+
+impl Network {
+    pub(crate) fn send(&self, address: &str, message: Box<Message>) {
+        if !self.partition.is_cut_off() {
+            self.cluster.send(address, message);
+        }
+    }
+
+    /// Also reports the traffic. The recipient must be known, because a listener may keep state per id.
+    pub(crate) fn send_to_member(&self, address: &str, message: Box<Message>) {
+        if self.observer.has_listener() && !self.partition.is_cut_off() {
+            self.observer
+                .emit(&Event::Sent(message.to.replica, message.bytes()));
+        }
+        self.send(address, message);
     }
 }

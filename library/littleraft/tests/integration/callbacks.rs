@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
+use littleraft::internal::{DigestCommand, Replicated, Sessions};
 use littleraft::raw::{
     self, Bytes, Encoding, Entry, EntryKind, LeaderQuery, LibraryState, LogId, Snapshot,
 };
@@ -13,7 +14,6 @@ use littleraft::request::ProposeOptions;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_core::{Codec, SnapshotMeta};
-use littleraft_engine::{DigestCommand, Replicated, Sessions};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{Dir, outcome, short_timing, stop, test_builder, test_config, until};
@@ -247,8 +247,5 @@ fn digests_and_timers_see_committed_state() {
         state.apply(&entry).unwrap();
     }
     assert!(state.machine.has_woken);
-    assert_eq!(
-        state.take_digest_report().map(|report| report.digest),
-        Some(2)
-    );
+    assert_eq!(state.digest_report.map(|report| report.digest), Some(2));
 }

@@ -100,30 +100,29 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 #[cfg(unix)]
 #[test]
 fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
-    use littleraft::internal::WalStorage;
-    use littleraft_engine::storage::{Identity, Storage, Write};
+    use littleraft::disk::RealDisk;
+    use littleraft::internal::Storage;
+    use littleraft_core::{Identity, Write};
 
     let dir = Dir::new("failed-write");
-    let mut storage = WalStorage::new(dir.0.join("log")).without_threads();
     let identity = Identity {
         cluster: 1,
         replica: 1.into(),
         directory_id: 1,
     };
-    storage.open(&identity).expect("opens");
+    let disk = std::sync::Arc::new(RealDisk);
+    let mut storage =
+        Storage::open(disk, &dir.0.join("log"), Default::default(), &identity).expect("opens");
     fs::remove_dir_all(&dir.0).expect("deletes");
-    // A write that compacts the log triggers maintenance, which fails to create the next segment.
-    let writes = [Write {
+    // The maintenance after the write fails to create the next segment.
+    let write = Write {
         number: 1,
         hard_state: Default::default(),
         base: Some(Box::default()),
         entries: [].into(),
-    }];
-    storage
-        .append(&writes)
-        .expect("the segment should still be open");
+    };
     let error = storage
-        .append(&writes)
+        .append(&write)
         .expect_err("the log should be closed");
     assert!(matches!(error, StorageError::Corrupt(_)), "{error}");
 }

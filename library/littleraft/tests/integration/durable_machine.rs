@@ -1,20 +1,13 @@
 //! Durable state machines, which resume from their stored state and stream snapshots to lagging
 //! replicas.
 
-use std::io::{self, Read};
 use std::path::Path;
-use std::sync::Arc;
 
 use littleraft::Replica;
 use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{StartError, StorageError};
-use littleraft::internal::WalStorage;
-use littleraft::membership::Identity;
-use littleraft::raw::{LogId, Stager};
 use littleraft::status::State;
-use littleraft::transport::{Codec, MemoryCluster};
-use littleraft_core::{Config, Member, Membership, Now, SnapshotMeta};
-use littleraft_engine::{ApplyWork, FullSnapshot, OpenLog, Sessions, StartingReplica};
+use littleraft::transport::MemoryCluster;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::{is_compacted, offline_log};
@@ -191,65 +184,4 @@ fn state_ahead_of_its_own_log_is_corruption() {
         matches!(without_log, Err(StartError::StateWithoutLog)),
         "{without_log:?}"
     );
-}
-
-struct UnusedStager;
-
-impl Stager for UnusedStager {
-    fn stage(&self, _: LogId, _: &mut dyn Read) -> io::Result<Vec<u8>> {
-        unreachable!("the test stores the snapshot itself")
-    }
-}
-
-/// Installing a snapshot in the state machine and resetting the log happen concurrently, and either
-/// may finish first.
-#[test]
-fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
-    let (dir, disk) = (Dir::new("durable-install"), Disk::default());
-    let member = Member {
-        directory_id: Some(1),
-        ..Member::voter(1, "")
-    };
-    let identity = Identity {
-        cluster: 0,
-        replica: member.id,
-        directory_id: 1,
-    };
-    let first = SnapshotMeta {
-        membership: Membership {
-            cluster: 1,
-            ..Membership::initial([member])
-        },
-        ..SnapshotMeta::default()
-    };
-    let start = || {
-        let mut machine = Counter::open(&disk);
-        machine.stager = Some(Arc::new(UnusedStager));
-        let (storage, now) = (Box::new(WalStorage::new(&dir.0)), Now::default());
-        let mut log = OpenLog::open(storage, &identity)?;
-        if log.opened.identity.cluster == 0 {
-            log.enter(1, &first)?;
-        }
-        let opening = StartingReplica::restore(log, &mut machine)?;
-        let config = Config::new(opening.identity(), 1);
-        opening.begin(machine, config, Default::default(), Default::default(), now)
-    };
-    let (_, mut workers) = start().expect("starts");
-    let base = SnapshotMeta {
-        position: LogId::new(5, 1),
-        ..first.clone()
-    };
-    let mut snapshot = FullSnapshot {
-        sessions: Sessions::default().to_bytes(),
-        view: 5_u64.to_le_bytes().to_vec(),
-    };
-    littleraft_engine::storage::save(&*workers.snapshots, &base, &mut snapshot).expect("saves");
-    workers
-        .applier
-        .run(ApplyWork::Install(base))
-        .expect("installs");
-    drop(workers);
-
-    let (_, workers) = start().expect("restarts");
-    assert_eq!(workers.applier.machine().count, 5);
 }

@@ -40,7 +40,6 @@ mod neighboring_versions;
 mod operations;
 mod other_clusters;
 mod overload;
-mod partial_snapshot;
 mod poison;
 mod read_load;
 mod reads;

@@ -1,5 +1,5 @@
 //! Tests for a replica with a slow or hung state machine, using real threads. Throughput and timing
-//! are covered separately by the engine's tests, which use a simulated clock.
+//! are covered separately by the unit tests, which use a simulated clock.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};

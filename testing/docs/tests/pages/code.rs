@@ -37,7 +37,6 @@ fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a
 fn doc_comments() -> String {
     let crates = [
         "library/littleraft/src",
-        "library/engine/src",
         "library/tools/src",
         "library/dashboard/src",
     ];

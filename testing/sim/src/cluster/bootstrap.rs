@@ -4,18 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use littleraft::raw::RawStateMachine;
-use littleraft_engine::EngineInput;
-use littleraft_engine::join::Mode;
-use littleraft_engine::raw::Kind;
+use littleraft::raw::{Kind, RawStateMachine};
 use littleraft_tools::recover::RecoveryEnv;
 use littleraft_tools::restore::{Restoration, restore_cluster_in};
 
 use super::checks::Checks;
 use super::disk::{LOG_DIR, SimDisk};
 use super::fault::Fault;
-use super::node::TOKEN;
 use super::probe::Probe;
+use super::process::each;
+use super::setup::{Mode, TOKEN};
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 use crate::random::Random;
@@ -48,6 +46,8 @@ pub(super) struct Bootstrap {
     pub(super) state: InitialState,
     /// The command whose effect is in an imported or restored state.
     pub(super) command: Vec<u8>,
+    /// Whether the operator has removed the import from the replicas' settings.
+    pub(super) is_import_disabled: bool,
     /// The replica that the operator has last initialized.
     initialized: u64,
     /// The replies that report no cluster, by their sender and the process that they answer. The
@@ -101,13 +101,18 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns whether the replica is configured to import the founder's state.
     pub(super) fn imports(&self, id: u64) -> bool {
-        self.bootstrap.state == InitialState::Imported && id <= self.initial_members.len() as u64
+        self.bootstrap.state == InitialState::Imported
+            && !self.bootstrap.is_import_disabled
+            && id <= self.initial_members.len() as u64
     }
 
     /// Gives an idle replica the initial members.
     pub(super) fn initialize(&mut self, id: u64) {
-        if self.hosts[&id].is_joining() {
-            self.give(id, EngineInput::Initialize(self.initial_members.clone()));
+        if self.hosts[&id].running.is_none() {
+            let members = self.initial_addresses();
+            self.with_process(id, |process| {
+                drop(each!(&process.replica, replica => replica.initialize(members)))
+            });
         }
     }
 
@@ -143,9 +148,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.bootstrap.state == InitialState::Empty {
             return;
         }
-        let machine = (self.make)(&SimDisk::default()).expect("state should be empty");
+        let machine = (self.application.make)(&SimDisk::default()).expect("state should be empty");
         let has_witness = self.initial_members.iter().any(|member| member.witness);
-        let cannot_restore = self.stored_every == 0 || has_witness;
+        let cannot_restore = self.settings.stored_every == 0 || has_witness;
         if M::Kind::last_persisted(&machine).is_some()
             || self.bootstrap.is_restored() && cannot_restore
         {
@@ -156,14 +161,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach(Fault::InitialState.name());
         }
         self.log_event(format!("the initial state is {:?}", self.bootstrap.state));
-        self.bootstrap.command = (self.workload)(&mut self.random);
+        self.bootstrap.command = (self.application.workload)(&mut self.random);
         let backup = self.random.next();
         match self.bootstrap.state {
             InitialState::RestoredOnAll => {
                 (1..=self.initial_members.len() as u64).for_each(|id| self.restore(id, backup));
             }
             InitialState::RestoredOnFounder => self.restore(1, backup),
-            _ if self.stored_every == 0 => {}
+            _ if self.settings.stored_every == 0 => {}
             _ => self
                 .preloaded(1)
                 .store_unreplicated()

@@ -6,14 +6,14 @@ use littleraft::raw::RawStateMachine;
 use littleraft_core::join::JoinOutcome;
 use littleraft_core::message::Body;
 use littleraft_core::{Identity, Message};
-use littleraft_engine::join::Mode;
 
 use super::checks::Checks;
+use super::setup::Mode;
 use super::startup::Phase;
 use super::world::World;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Records a message from a replica that has no engine.
+    /// Records a message from a replica that is not running as a member.
     pub(super) fn note_join_message(&mut self, id: u64, message: &Message, has_state: bool) {
         match &message.body {
             Body::Join(_) => self.host(id).joiner = Some((message.from, message.process)),

@@ -11,9 +11,9 @@ use std::time::Duration;
 use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::raw::RawStateMachine;
 
-use super::any_replica::AnyReplica;
 use super::fault::Fault;
 use super::ledger::{Incarnation, Ledger};
+use super::running::Running;
 use super::world::World;
 
 /// The state of a replica at the time a command was submitted to it.
@@ -53,12 +53,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn call(&self, id: u64) -> Option<Call> {
         let host = self.hosts.get(&id)?;
         let running = host.running.as_ref();
-        if !self.serves_clients(id) {
+        if !self.serves_clients(id) || host.setup.is_witness {
             return None;
         }
         let is_slow = host.is_slow || host.was_slow_in == Some(host.start);
-        let has_backlog = |running: &AnyReplica<M>| {
-            running.raft().applied() < running.raft().last().index || running.open_requests() > 0
+        let has_backlog = |running: &Running<M>| {
+            running.raft().applied() < running.raft().last().index
+                || running.leader_tasks.is_some()
+                || self.clients.has_proposals_at(id)
         };
         Some(Call {
             incarnation: Incarnation {
@@ -66,8 +68,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 start: host.start,
             },
             at: host.clock.shows(self.now),
-            timeout: host.setup.engine.timeout,
-            installs: running.map_or(0, AnyReplica::installs),
+            timeout: host.setup.config.timeout,
+            installs: running.map_or(0, |running| running.installs),
             term: running.map_or(0, |running| running.raft().term()),
             only_in: None,
             is_lagging: running.is_none_or(|running| is_slow && has_backlog(running)),
@@ -76,7 +78,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that each proposal error reports its real cause.
     pub(super) fn check_errors(&mut self) {
-        use Unavailable::{Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
+        use Unavailable::{ApplyPaused, Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
         for (then, error) in std::mem::take(&mut self.clients.errors) {
             // Any error is acceptable if the replica has stopped since the command was submitted.
             let Some(now) = self
@@ -89,12 +91,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let is_true = match error {
                 ProposeError::Unknown(UnknownCause::Timeout) => is_late,
                 ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
-                // A witness does not accept commands.
-                ProposeError::Unavailable(NoLeader)
-                    if self.hosts[&then.incarnation.id].setup.is_witness =>
-                {
-                    true
-                }
+                ProposeError::Unavailable(ApplyPaused) => self.environment.apply_errors > 0,
                 ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
                 ProposeError::TermMismatch { wanted, current } => {
                     then.only_in == Some(wanted) && current != wanted
@@ -103,7 +100,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 ProposeError::Unavailable(Busy) => {
                     self.environment.has_little_room() || then.is_lagging
                 }
-                ProposeError::Unavailable(Repairing) => is_late && self.data_loss.is_some(),
+                ProposeError::Unavailable(Repairing) => is_late && self.faults.data_loss.is_some(),
                 // Simulated commands are never too large.
                 _ => false,
             };

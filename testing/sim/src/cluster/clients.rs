@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::Pending;
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::raw::{Bytes, RawStateMachine};
-use littleraft::request::{RequestId, Session};
-use littleraft_core::{Codec, EntryKind};
-use littleraft_engine::{EngineInput, Responder, SessionCommand, Submission, Waiter};
+use littleraft::request::{Committed, ProposeOptions, RequestId, Session};
+use littleraft::{Pending, Replica};
+use littleraft_core::Codec;
 
 use super::calls::{Call, check_order};
 use super::history::History;
 use super::ledger::SharedLedger;
 use super::probe::{Probe, padded, tagged};
-use super::reads::{Read, look};
+use super::reads::Read;
 use crate::random::Random;
 use crate::report::Violation;
 
+/// The leader query, which the state machine answers with its applied index.
+pub(super) const QUERY: &str = "applied index";
 /// The largest session limit in runs that exercise session eviction.
 const SMALL_SESSION_LIMIT: usize = 3;
 
@@ -45,14 +46,14 @@ pub(super) enum Operation<M: RawStateMachine> {
         tag: u64,
         /// The only term in which the command may be applied.
         term: Option<u64>,
-        pending: Pending<M::Response, ProposeError>,
+        pending: Pending<Committed<M::Response>, ProposeError>,
     },
     RequestId {
         request: SessionRequest,
         call: Call,
-        pending: Pending<M::Response, ProposeError>,
+        pending: Pending<Committed<M::Response>, ProposeError>,
     },
-    Register(Pending<Session, ProposeError>),
+    Register(Call, Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
     Newest {
         called: u64,
@@ -131,33 +132,35 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         }
     }
 
-    /// Generates a random request for the replica described by `call`.
+    /// Sends a random request to the replica described by `call`.
     pub(super) fn send_request(
         &mut self,
+        replica: &Replica<Probe<M>>,
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> EngineInput<Probe<M>> {
+    ) {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
-        let (event, operation) = match random.below(10) {
-            0..=1 if random.chance(500) => return self.read_newest(),
-            0..=1 if random.chance(300) => self.query_leader(),
-            0..=1 => self.read_by_token(random),
-            3..=6 if has_sessions => self.request_id(random, call, workload),
+        let operation = match random.below(10) {
+            0..=1 if random.chance(500) => return self.read_newest(replica),
+            0..=1 if random.chance(300) => {
+                Operation::Query(self.committed, replica.query_leader(QUERY))
+            }
+            0..=1 => self.read_by_token(replica, random),
+            3..=6 if has_sessions => self.request_id(replica, random, call, workload),
             _ => {
                 let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
                 let call = if random.chance(200) { impatient } else { call };
                 let term = random.chance(300).then(|| call.term + random.below(2));
-                self.command(random, call, term, workload)
+                self.command(replica, random, call, term, workload)
             }
         };
         self.open.push(operation);
-        event
     }
 
-    /// Returns a linearizable read.
-    pub(super) fn read_newest(&mut self) -> EngineInput<Probe<M>> {
-        let (pending, task) = look();
+    /// Sends a linearizable read.
+    pub(super) fn read_newest(&mut self, replica: &Replica<Probe<M>>) {
+        let pending = replica.read(Probe::visible_index);
         let called = self.history.now;
         let read = Operation::Newest {
             called,
@@ -165,16 +168,17 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
             pending,
         };
         self.open.push(read);
-        EngineInput::Read(task)
     }
 
-    fn query_leader(&self) -> (EngineInput<Probe<M>>, Operation<M>) {
-        let (answer, pending) = Responder::new();
-        let query = Bytes::from_static(b"how far is all?");
-        (
-            EngineInput::Query(query, answer),
-            Operation::Query(self.committed, pending),
-        )
+    /// Returns whether a proposal may be pending on this replica.
+    pub(super) fn has_proposals_at(&self, id: u64) -> bool {
+        self.open.iter().any(|operation| match operation {
+            Operation::Command { tag, .. } => self.calls[tag].incarnation.id == id,
+            Operation::RequestId { call, .. } | Operation::Register(call, _) => {
+                call.incarnation.id == id
+            }
+            _ => false,
+        })
     }
 
     fn tag(&mut self) -> u64 {
@@ -188,55 +192,55 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         tagged(self.tag(), command)
     }
 
-    /// Returns a read that must observe a given index, which may not be committed yet.
-    fn read_by_token(&mut self, random: &mut Random) -> (EngineInput<Probe<M>>, Operation<M>) {
+    /// Sends a read that must observe a given index, which may not be committed yet.
+    fn read_by_token(&mut self, replica: &Replica<Probe<M>>, random: &mut Random) -> Operation<M> {
         let index = random.between(self.answered / 2, self.answered + 3);
-        let (read, task) = Read::new("reads by token", index);
-        (EngineInput::ReadAtLeast(index, task), Operation::Read(read))
+        Operation::Read(Read::ByToken(
+            index,
+            replica.read_at_least(index, Probe::visible_index),
+        ))
     }
 
-    /// Returns a command that is not restricted to a term.
+    /// Proposes a command that is not restricted to a term.
     pub(super) fn request_command(
         &mut self,
+        replica: &Replica<Probe<M>>,
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> EngineInput<Probe<M>> {
-        let (event, operation) = self.command(random, call, None, workload);
+    ) {
+        let operation = self.command(replica, random, call, None, workload);
         self.open.push(operation);
-        event
     }
 
     fn command(
         &mut self,
+        replica: &Replica<Probe<M>>,
         random: &mut Random,
         call: Call,
         term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (EngineInput<Probe<M>>, Operation<M>) {
-        let (tag, (answer, pending)) = (self.tag(), Responder::new());
-        let mut proposal =
-            Submission::command(padded(tag, &workload(random), self.padding), answer);
-        (proposal.term, proposal.timeout) = (term, Some(call.timeout));
+    ) -> Operation<M> {
+        let tag = self.tag();
+        let mut options = ProposeOptions::new().timeout(call.timeout);
+        options.term = term;
+        let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
         self.calls.insert(tag, call.only_in(term));
-        let operation = Operation::Command { tag, term, pending };
-        (EngineInput::Propose(proposal), operation)
+        Operation::Command { tag, term, pending }
     }
 
-    /// Returns a new, retried or duplicated session command, or a session registration.
+    /// Proposes a new, retried or duplicated session command, or a session registration.
     fn request_id(
         &mut self,
+        replica: &Replica<Probe<M>>,
         random: &mut Random,
         call: Call,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
-    ) -> (EngineInput<Probe<M>>, Operation<M>) {
+    ) -> Operation<M> {
         let is_over = random.chance(30);
         let session = self.session.as_mut().filter(|_| !is_over);
         let Some(session) = session else {
-            let (answer, pending) = Responder::new();
-            let payload = SessionCommand::Register.to_bytes();
-            let proposal = Submission::new(EntryKind::Session, payload, Waiter::Session(answer));
-            return (EngineInput::Propose(proposal), Operation::Register(pending));
+            return Operation::Register(call, replica.register_session());
         };
         let recent = self
             .acknowledged
@@ -256,16 +260,13 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 SessionRequest { tag, id, command }
             }
         };
-        let (answer, pending) = Responder::new();
-        let payload = SessionCommand::RequestId(request.id, request.command.clone());
-        let waiter = Waiter::Response(answer);
-        let proposal = Submission::new(EntryKind::Session, payload.to_bytes(), waiter);
-        let operation = Operation::RequestId {
+        let options = ProposeOptions::new().request_id(request.id);
+        let pending = replica.propose_with(request.command.clone(), options);
+        Operation::RequestId {
             request,
             call,
             pending,
-        };
-        (EngineInput::Propose(proposal), operation)
+        }
     }
 
     /// Checks all completed operations.
@@ -284,7 +285,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
     fn ended(&mut self, operation: Operation<M>) {
         match operation {
             Operation::Command { tag, term, pending } => match pending.wait() {
-                Ok(response) => {
+                Ok(Committed { response, .. }) => {
                     self.applied(tag, &response);
                     self.check_term(tag, term);
                 }
@@ -295,7 +296,7 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
                 call,
                 pending,
             } => self.attempt_ended(request, call, pending.wait()),
-            Operation::Register(pending) => {
+            Operation::Register(_, pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
             }
             Operation::Newest {
@@ -345,11 +346,11 @@ impl<M: RawStateMachine<Response: Debug>> Clients<M> {
         &mut self,
         request: SessionRequest,
         call: Call,
-        result: Result<M::Response, ProposeError>,
+        result: Result<Committed<M::Response>, ProposeError>,
     ) {
         let is_duplicate = self.acknowledged.contains_key(&request.tag);
         match result {
-            Ok(response) => {
+            Ok(Committed { response, .. }) => {
                 self.applied(request.tag, &response);
                 self.acknowledge(request);
             }
@@ -477,7 +478,7 @@ impl<M: RawStateMachine> Operation<M> {
     fn is_ready(&self) -> bool {
         match self {
             Self::Command { pending, .. } | Self::RequestId { pending, .. } => pending.is_ready(),
-            Self::Register(pending) => pending.is_ready(),
+            Self::Register(_, pending) => pending.is_ready(),
             Self::Newest { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),
             Self::Read(read) => read.is_ready(),

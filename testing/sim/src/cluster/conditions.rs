@@ -37,16 +37,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Checks all completed membership changes. At most one conditional change may succeed for each
     /// membership version.
     pub(super) fn poll_changes(&mut self) {
-        let all = std::mem::take(&mut self.changes).into_iter();
+        let all = std::mem::take(&mut self.operator.changes).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());
-        self.changes = open;
+        self.operator.changes = open;
         for ended in ended {
             let Change {
                 if_version,
                 replaces,
                 pending,
             } = ended;
-            self.last_change = self.now;
+            self.operator.last_change = self.now;
             let Ok(members) = pending.wait() else {
                 continue;
             };
@@ -56,7 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             }
             let Some(version) = if_version else { continue };
             self.reach("conditional membership change applied");
-            if !self.changed.insert(version) {
+            if !self.operator.changed.insert(version) {
                 let text = format!(
                     "two changes succeeded that both expected membership version {version}"
                 );

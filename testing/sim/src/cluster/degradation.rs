@@ -1,6 +1,7 @@
 //! Hosts with slow links, disks or processors.
 
-use super::replica::Part;
+use littleraft::internal::TaskKind;
+
 use crate::random::Random;
 
 /// The way in which a host is slow. Times are in nanoseconds.
@@ -41,10 +42,12 @@ impl Degradation {
         }
     }
 
-    pub(super) fn work_delay(self, part: Part, now: u64, random: &mut Random) -> u64 {
-        match (self, part) {
-            (Self::Disk(delay), Part::Log) | (Self::StateMachine(delay), Part::Applier) => delay,
-            (Self::ErraticDisk(delay), Part::Log) if random.chance(30) => delay,
+    pub(super) fn work_delay(self, kind: TaskKind, now: u64, random: &mut Random) -> u64 {
+        match (self, kind) {
+            (Self::Disk(delay), TaskKind::Log) | (Self::StateMachine(delay), TaskKind::Apply) => {
+                delay
+            }
+            (Self::ErraticDisk(delay), TaskKind::Log) if random.chance(30) => delay,
             (Self::Throttled(period), _) if now % period >= period / 10 => period - now % period,
             _ => 0,
         }

@@ -4,38 +4,33 @@ use std::fmt::Debug;
 
 use littleraft::raw::RawStateMachine;
 use littleraft::transport::Message;
-use littleraft_core::message::Body;
-use littleraft_engine::EngineInput;
+use littleraft_core::join::JoinOutcome;
+use littleraft_core::message::{Body, VoteKind};
 
 use super::fault::Fault;
+use super::startup::Phase;
 use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn send(&mut self, from: u64, to: u64, message: Message) {
+    pub(super) fn send(&mut self, from: u64, to: u64, address: String, message: Message) {
         let environment = if self.faults.allows(Fault::Loss) {
             self.environment
         } else {
             self.environment.without_loss()
         };
-        let is_cut = self.cut.contains(&(from, to));
+        let is_cut = self.network.cut.contains(&(from, to));
         // The sender cannot detect which direction of a link has failed, so a failure in either
         // direction may cause the peer to be reported as unreachable.
-        let is_doubted = is_cut || self.cut.contains(&(to, from));
+        let is_doubted = is_cut || self.network.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
-            self.at(
-                after,
-                SimEvent::Unreachable {
-                    id: from,
-                    peer: message.to,
-                },
-            );
+            self.at(after, SimEvent::Unreachable { id: from, address });
         }
         if is_cut || self.random.chance(environment.loss) {
             return;
         }
-        if let Some(links) = &mut self.links {
+        if let Some(links) = &mut self.network.links {
             if let Some(after) = links.transmit(self.now, (from, to), &message, &mut self.random) {
                 self.at(after, SimEvent::Arrive(to, Box::new(message)));
             }
@@ -54,11 +49,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             if let Some(degradation) = degradation(from).or(degradation(to)) {
                 after += degradation.message_delay(&mut self.random);
             }
-            if !self.injects_faults {
-                // A fault-free link preserves message order.
-                let last = self.arrivals.entry((from, to)).or_default();
-                after = after.max(last.saturating_sub(self.now) + 1);
-                *last = self.now + after;
+            if !self.faults.are_active {
+                after = self.network.keep_order((from, to), self.now + after) - self.now;
             }
             self.at(after, SimEvent::Arrive(to, Box::new(message.clone())));
         }
@@ -85,6 +77,34 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 }
             }
         }
-        self.give(to, EngineInput::message(message.into()));
+        let is_vote =
+            matches!(&message.body, Body::RequestVote(vote) if vote.kind != VoteKind::PreVote);
+        if is_vote && self.faults.allows(Fault::Loss) && self.random.chance(10) {
+            let after = self.random.below(10 * MILLI);
+            self.at(after, SimEvent::Repeat(to, message.clone().into()));
+        }
+        self.deliver(to, message);
+    }
+
+    /// Delivers a duplicate of a vote request to a voter that has just restarted.
+    pub(super) fn repeat_after_restart(&mut self, to: u64, message: &Message) {
+        if self.faults.may_inject(Fault::Kill) && self.hosts[&to].running.is_some() {
+            self.log_event(format!("{to} is killed during an election"));
+            self.kill(to);
+            self.start(to);
+            self.arrive(to, message);
+        }
+    }
+
+    /// Passes a message to the process of a host, if it has one.
+    pub(super) fn deliver(&mut self, to: u64, message: Message) {
+        self.with_process(to, |process| {
+            if let (Phase::Waiting, Body::JoinReply(reply)) = (process.phase, &message.body)
+                && matches!(reply.outcome, JoinOutcome::Accepted(_))
+            {
+                process.phase = Phase::Entering;
+            }
+            process.inbox.deliver(message);
+        });
     }
 }

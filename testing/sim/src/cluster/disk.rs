@@ -146,6 +146,18 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(copy)))
     }
 
+    /// Like [`copy`](Self::copy), for only these files.
+    pub(super) fn copy_files(&self, paths: &[&str]) -> Self {
+        let (copy, state) = (Self::default(), self.state());
+        copy.set_mounted(state.is_mounted);
+        for path in paths.iter().map(Path::new) {
+            if let Some(id) = state.live.get(path) {
+                copy.insert(path, &state.files[*id].bytes);
+            }
+        }
+        copy
+    }
+
     /// Removes these directories, bypassing fault injection, and returns a disk with their files.
     pub(super) fn detach(&self, directories: &[&str]) -> Self {
         let is_inside = |path: &Path| directories.iter().any(|dir| path.starts_with(dir));

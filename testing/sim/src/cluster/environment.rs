@@ -26,6 +26,8 @@ pub(super) struct Environment {
     /// The maximum time before a crashed replica restarts.
     pub(super) down_max: u64,
     pub(super) fault_every: u64,
+    /// The rate of transient errors in the fault phase, per thousand applied commands.
+    pub(super) apply_errors: u64,
     max_message_bytes: usize,
     max_in_flight_bytes: usize,
     max_in_flight_messages: usize,
@@ -48,6 +50,7 @@ impl Environment {
             flush_max: random.pick(&[1, 1, 10]) * MILLI,
             down_max: random.pick(&[20, 200, 2_000]) * MILLI,
             fault_every: random.pick(&[200, 500, 900]) * MILLI,
+            apply_errors: random.pick(&[0, 0, 5, 50]) * rough,
             max_message_bytes: random.pick(&[1, 200, 4 << 10]),
             max_in_flight_bytes: random.pick(&[500, 16 << 10]),
             max_in_flight_messages: random.pick(&[1, 2, 8]),

@@ -14,8 +14,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn note(&mut self, due: &SimEvent) {
         let (now, journal) = (self.now, &mut self.journal);
         match due {
-            SimEvent::Run { id, part, .. } => {
-                journal.count(now, [*id, *part as u64, 0], format_args!("{id} {part:?}"));
+            SimEvent::Run { id, task, .. } => {
+                let kind = task.kind;
+                journal.count(now, [*id, kind as u64, 0], format_args!("{id} {kind:?}"));
             }
             SimEvent::Wake { id, .. } => {
                 journal.count(now, [*id, 0, 1], format_args!("{id} wakes up"))

@@ -1,8 +1,10 @@
 //! The kinds of faults.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use super::lost_data::DataLoss;
 use crate::random::Random;
 
 /// A kind of fault.
@@ -116,7 +118,7 @@ impl Fault {
         )
     }
 
-    /// Returns whether the fault can also affect a replica that has no engine.
+    /// Returns whether the fault can also affect a joining replica.
     pub(super) fn affects_joiners(self) -> bool {
         use Fault::{FailedDisk, FullDisk, Isolated, Kill, OneWay, Pause, PowerCut, Wipe};
         matches!(
@@ -194,6 +196,42 @@ impl Faults {
         let any_time = self.0.iter().filter(|fault| !fault.has_own_scenario());
         let any_time: Vec<Fault> = any_time.copied().collect();
         (!any_time.is_empty()).then(|| random.pick(&any_time))
+    }
+}
+
+/// The faults that a run may inject, and those in progress that concern the whole cluster.
+pub(super) struct FaultState {
+    pub(super) allowed: Faults,
+    /// Whether the run is in its fault phase.
+    pub(super) are_active: bool,
+    /// Until this time, each new leader is partitioned soon after its election.
+    pub(super) strand_until: u64,
+    /// The latest joint membership version for which a partition was scheduled.
+    pub(super) endangered_change: u64,
+    /// The replicas that received a forged removal notice.
+    pub(super) got_forged_removal: BTreeSet<u64>,
+    pub(super) data_loss: Option<DataLoss>,
+}
+
+impl FaultState {
+    pub(super) fn new(allowed: Faults) -> Self {
+        Self {
+            allowed,
+            are_active: true,
+            strand_until: 0,
+            endangered_change: 0,
+            got_forged_removal: BTreeSet::new(),
+            data_loss: None,
+        }
+    }
+
+    pub(super) fn allows(&self, fault: Fault) -> bool {
+        self.allowed.allows(fault)
+    }
+
+    /// Returns whether this fault may be injected at a random time now.
+    pub(super) fn may_inject(&self, fault: Fault) -> bool {
+        self.are_active && self.allows(fault)
     }
 }
 

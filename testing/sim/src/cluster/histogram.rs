@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use littleraft::Context;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 
-use crate::{Options, Report, Simulation};
+use crate::{Failed, Options, Report, Simulation};
 
 /// A state machine that counts how often each byte was proposed, and responds with the new count.
 /// Some bytes start a timer, which removes the count of the highest byte.
@@ -27,10 +27,17 @@ impl Histogram {
     }
 
     /// Runs one seed of that [simulation](Self::simulation).
-    // Because this function is not generic, debug builds compile `Simulation<Histogram>` only in
-    // this crate, instead of in every test binary.
+    // Because this function is not generic, `Simulation<Histogram>` is compiled only in this crate,
+    // instead of in every binary.
+    #[inline(never)]
     pub fn simulate(options: &Options, seed: u64) -> Report {
         Self::simulation(options).run(seed)
+    }
+
+    /// [Shrinks](Simulation::shrink) a failed run of that simulation.
+    #[inline(never)]
+    pub fn shrink(options: &Options, report: &Report) -> Option<Failed> {
+        Self::simulation(options).shrink(report)
     }
 }
 

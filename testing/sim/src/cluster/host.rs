@@ -1,26 +1,21 @@
 //! The hosts of the replicas, and their random settings.
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::time::Duration;
 
-use littleraft::internal::MemberFileWriter;
 use littleraft::raw::RawStateMachine;
-use littleraft_core::{Entry, MemberId, Now};
-use littleraft_engine::join::Mode;
-use littleraft_engine::{ApplierConfig, EngineConfig};
+use littleraft_core::{MemberId, Now};
 
-use super::any_replica::AnyReplica;
 use super::checks::Durable;
 use super::degradation::Degradation;
 use super::disk::SimDisk;
-use super::node::AnyNode;
+use super::process::Process;
 use super::repair::Repair;
-use super::replica::{Part, Setup};
+use super::running::Running;
+use super::setup::{Mode, Setup};
 use super::stall::Stall;
-use super::world::{SNAPSHOT_ENTRIES, World};
+use super::startup::Phase;
+use super::world::World;
 use crate::clock::{Clock, MILLI};
-use crate::random::Random;
 
 /// The host of a replica. Its disk outlives the replica's process.
 pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
@@ -28,20 +23,17 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
     /// The log that must be on its disk.
     pub(super) durable: Durable,
     pub(super) setup: Setup,
-    pub(super) running: Option<AnyReplica<M>>,
+    pub(super) process: Option<Process<M>>,
+    /// Set while the replica of that process runs as a member.
+    pub(super) running: Option<Running<M>>,
     /// The repair in progress, during which the replica is not running.
     pub(super) repair: Option<Repair>,
-    pub(super) member_file: Option<MemberFileWriter>,
-    /// The node of a process without an engine, which is joining or being repaired.
-    pub(super) node: Option<AnyNode<M>>,
     /// The data directory and the process id in this process's latest join request.
     pub(super) joiner: Option<(MemberId, u64)>,
     /// The members that its member file listed when this process started.
     pub(super) former_members: Vec<u64>,
-    /// The incarnation number. Events for earlier incarnations are ignored.
+    /// The incarnation number, which each start and each repair increases.
     pub(super) start: u64,
-    pub(super) busy: BTreeSet<Part>,
-    pub(super) next_deadline: Option<u64>,
     pub(super) clock: Clock,
     /// The offset of its wall clock from the simulated time.
     pub(super) wall_offset: u64,
@@ -62,14 +54,33 @@ pub(super) struct Host<M: RawStateMachine<Response: Debug>> {
 }
 
 impl<M: RawStateMachine<Response: Debug>> Host<M> {
-    /// Ends the process between two work items.
+    /// Ends the process between two polls.
     pub(super) fn halt(&mut self) {
-        (self.running, self.node, self.repair) = (None, None, None);
+        (self.running, self.process, self.repair) = (None, None, None);
     }
 
     /// Returns whether the replica is waiting to enter a cluster, and takes inputs.
     pub(super) fn is_joining(&self) -> bool {
-        self.node.as_ref().and_then(AnyNode::deadline).is_some()
+        let phase = self.process.as_ref().map(|process| process.phase);
+        matches!(phase, Some(Phase::Waiting | Phase::Entering))
+    }
+
+    /// Returns whether the process that started in this incarnation still exists.
+    pub(super) fn has_process(&self, start: u64) -> bool {
+        self.process
+            .as_ref()
+            .is_some_and(|process| process.start == start)
+    }
+
+    /// Returns the process, with its clocks advanced to the simulated time `now`.
+    pub(super) fn process_at(&mut self, now: u64) -> Option<&mut Process<M>> {
+        self.process.as_ref()?.executor.set_time(time(now, self));
+        self.process.as_mut()
+    }
+
+    /// Returns whether the state machine is currently slow, so that most batches are interrupted.
+    pub(super) fn has_slow_machine(&self) -> bool {
+        self.is_slow && self.setup.has_slow_machine
     }
 
     /// Returns the data directory of the running replica.
@@ -81,43 +92,23 @@ impl<M: RawStateMachine<Response: Debug>> Host<M> {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Adds the host of an idle replica, without starting it.
     pub(super) fn add_replica(&mut self, id: u64, is_witness: bool) {
+        let config = self.settings.generate_config(&mut self.random);
         let random = &mut self.random;
-        let mut sizes = Random::new(random.next());
         let setup = Setup {
             mode: Mode::Idle,
             initializes: false,
             join_at: Vec::new(),
             is_witness,
             heals: self.disks.is_some() || random.chance(667),
-            engine: EngineConfig {
-                timeout: Duration::from_secs(2),
-                // Room for 10 to 300 empty entries.
-                max_held_bytes: random.between(10, 300) * Entry::OVERHEAD_BYTES as u64,
-                // The digest interval must span several heartbeats, so that followers can catch up
-                // between two digest comparisons. A follower that misses a commit notice waits for
-                // the next heartbeat.
-                digest_interval: self.timing.heartbeat * random.pick(&[10, 50, 1_000]),
-                tail_entries: random.pick(&[0, 10, 100]),
-                tail_bytes: sizes.pick(&[1 << 10, 64 << 20]),
-                snapshot_rate: sizes.pick(&[None, Some(1 << 20)]),
-                ..EngineConfig::default()
-            },
-            applier: ApplierConfig {
-                snapshot_entries: self
-                    .snapshot_entries
-                    .unwrap_or(random.pick(&SNAPSHOT_ENTRIES)),
-                snapshot_bytes: sizes.pick(&[(0, 1 << 10), (1 << 10, 1 << 20)]),
-                max_sessions: self.clients.max_sessions,
-                stop_on_divergence: true,
-            },
+            config,
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
             chunk_bytes: random.between(16, 2_000) as usize,
-            stored_every: self.stored_every,
-            stages: self.disks.is_some() && sizes.chance(500),
-            stores_commands: self.stores_commands,
-            has_slow_machine: sizes.chance(500),
-            piece_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
+            stored_every: self.settings.stored_every,
+            stages: self.disks.is_some() && random.chance(500),
+            stores_commands: self.settings.stores_commands,
+            has_slow_machine: random.chance(500),
+            chunk_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
         let host = Host {
             disk: SimDisk::default(),
@@ -125,14 +116,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             setup,
             running: None,
             repair: None,
-            member_file: None,
+            process: None,
             joiner: None,
             former_members: Vec::new(),
-            node: None,
             start: 0,
-            busy: BTreeSet::new(),
-            next_deadline: None,
-            clock: Clock::generate(self.drift, random),
+            clock: Clock::generate(self.settings.drift, random),
             wall_offset: 0,
             read_round: 0,
             is_slow: false,
@@ -145,12 +133,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             last_error: String::new(),
         };
         self.hosts.insert(id, host);
-    }
-
-    /// Decides randomly whether the next replica is a witness.
-    pub(super) fn is_next_a_witness(&mut self) -> bool {
-        let random = self.witnesses.as_mut();
-        random.is_some_and(|random| random.chance(400))
     }
 }
 

@@ -34,10 +34,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.break_down(away, Fault::Isolated);
         self.wipe(lost);
         let until = self.now + 60 * SECOND;
-        while self.data_loss.is_some() && self.now < until {
+        while self.faults.data_loss.is_some() && self.now < until {
             self.pass(20 * MILLI)?;
         }
-        self.ensure(self.data_loss.is_none(), "repair", || {
+        self.ensure(self.faults.data_loss.is_none(), "repair", || {
             format!("a majority is healthy, but {}", self.unsettled())
         })?;
         self.pass(3 * SECOND)?;
@@ -48,7 +48,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             killed
                 .iter()
                 .for_each(|id| self.break_down(*id, Fault::Kill));
-            self.cut.clear();
+            self.network.cut.clear();
             self.commit_again(
                 &[lost, away, behind],
                 "one replica was offline while another got a new data directory",

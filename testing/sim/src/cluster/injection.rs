@@ -4,26 +4,26 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use littleraft::error::StopReason;
+use littleraft::internal::{Injector, member_change};
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft_core::message::{Body, RequestVote, VoteKind};
-use littleraft_core::{Change, Input, LogId, MemberId, Role};
-use littleraft_engine::{ChangeRequest, EngineInput, Responder};
+use littleraft_core::{Change, Input, LogId, MemberId, Role, Timing};
 
 use super::conditions;
 use super::disk::Failure;
 use super::environment::generate_timing;
 use super::fault::Fault;
+use super::process::each;
 use super::world::{SimEvent, World, address};
 use crate::clock::{HOUR, MILLI, SECOND};
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn next_fault(&mut self) {
-        if !self.injects_faults {
+        if !self.faults.are_active {
             return;
         }
-        let fault = self.faults.generate(&mut self.random);
+        let fault = self.faults.allowed.generate(&mut self.random);
         let fault = fault.filter(|fault| !self.must_wait(*fault));
         let mut ids: Vec<u64> = self.running().collect();
         if fault.is_some_and(Fault::affects_joiners) {
@@ -56,7 +56,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let kinds = [Fault::Kill, Fault::Isolated, Fault::Transfer];
         let fault = self.random.pick(&kinds);
         let runs = self.hosts[&id].running.is_some();
-        if !self.injects_faults || !runs || !self.faults.allows(fault) {
+        if !self.faults.are_active || !runs || !self.faults.allows(fault) {
             return;
         }
         self.log_event(format!("{fault:?} while {id} receives a snapshot"));
@@ -79,7 +79,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::OneWay => {
                 let others: Vec<u64> = self.hosts.keys().copied().collect();
                 let other = self.random.pick(&others);
-                self.cut.insert((id, other));
+                self.network.cut.insert((id, other));
                 self.repair_later(id);
             }
             Fault::SlowDisk => {
@@ -122,7 +122,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             Fault::Transfer => self.transfer_leadership(id),
             Fault::Members => self.change_members(id),
             Fault::Timing => self.change_timing(id),
-            Fault::Stop => self.give(id, EngineInput::Stop(StopReason::Requested)),
+            Fault::Stop => self.request_stop(id),
             Fault::Wipe => self.wipe(id),
             Fault::Rot => self.rot(id),
             Fault::LostMajority => self.lose_majority(),
@@ -153,7 +153,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Delivers a forged message to a replica: either a vote request with an arbitrary term, or a
     /// removal notice.
     fn forge(&mut self, id: u64) {
-        let honest = self.due.values().find_map(|due| match due {
+        let honest = self.queue.iter().find_map(|due| match due {
             SimEvent::Arrive(to, message) if (*to, message.to.replica.0) == (id, id) => {
                 Some(message.clone())
             }
@@ -174,7 +174,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 forged.to.directory_id = self.random.next();
                 self.reach("removal notice for another directory delivered");
             } else {
-                self.got_forged_removal.insert(id);
+                self.faults.got_forged_removal.insert(id);
             }
         } else {
             forged.term = highest;
@@ -195,7 +195,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if forged.cluster == self.cluster {
             self.checks.arrives(self.now, &forged);
         }
-        self.give(id, EngineInput::message(forged));
+        self.deliver(id, *forged);
     }
 
     pub(super) fn kill(&mut self, id: u64) {
@@ -206,12 +206,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn cut_off(&mut self, id: u64) {
         // False reports must not affect safety, and in particular not leases.
-        if let Some(peer) = self.hosts[&id].member_id() {
-            self.report_crash(peer);
+        if self.hosts[&id].running.is_some() {
+            self.report_crash(id);
         }
-        let others = self.hosts.keys().copied();
-        let links = others.flat_map(|other| [(id, other), (other, id)]);
-        self.cut.extend(links);
+        self.network.separate(id, self.hosts.keys().copied());
         self.repair_later(id);
     }
 
@@ -235,8 +233,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
         let others = self.hosts.keys().filter(|id| !ours.contains(id));
         for other in others {
-            let links = ours.iter().flat_map(|id| [(*id, *other), (*other, *id)]);
-            self.cut.extend(links);
+            self.network.separate(*other, ours.iter().copied());
         }
         ours.iter()
             .for_each(|id| self.at(after, SimEvent::Repair(*id)));
@@ -245,10 +242,12 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Drops in-flight messages on partitioned links.
     pub(super) fn drop_partitioned_messages(&mut self) {
         let is_lost = |due: &SimEvent| match due {
-            SimEvent::Arrive(to, message) => self.cut.contains(&(message.from.replica.0, *to)),
+            SimEvent::Arrive(to, message) => {
+                self.network.cut.contains(&(message.from.replica.0, *to))
+            }
             _ => false,
         };
-        self.due.retain(|_, due| !is_lost(due));
+        self.queue.cancel(is_lost);
     }
 
     /// Cuts all links except those of `id`.
@@ -261,7 +260,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .collect();
         let after = self.random.between(50 * MILLI, 3 * SECOND);
         for from in &others {
-            self.cut.extend(others.iter().map(|to| (*from, *to)));
+            self.network
+                .cut
+                .extend(others.iter().map(|to| (*from, *to)));
             self.at(after, SimEvent::Repair(*from));
         }
     }
@@ -274,22 +275,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn end(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
-        (host.repair, host.node) = (None, None);
-        if let Some(running) = host.running.take() {
-            let peer = running.raft().config().id;
-            running.end_in_the_middle(&host.disk, &mut self.random);
-            self.report_crash(peer);
+        host.process_at(self.now);
+        if let Some(process) = host.process.take() {
+            process.crash(&host.disk, &mut self.random);
+        }
+        host.repair = None;
+        if host.running.take().is_some() {
+            self.report_crash(id);
         }
     }
 
     /// In half of the cases, notifies the other replicas of a crash, as a transport would.
-    fn report_crash(&mut self, peer: MemberId) {
+    fn report_crash(&mut self, peer: u64) {
         if self.random.chance(500) {
             return;
         }
         for id in Vec::from_iter(self.running()) {
             let after = self.random.below(10 * MILLI);
-            self.at(after, SimEvent::Crashed { id, peer });
+            let address = self.network.address_of(peer);
+            self.at(after, SimEvent::Crashed { id, address });
         }
     }
 
@@ -303,7 +307,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn repair(&mut self, id: u64) {
-        self.cut.retain(|(from, to)| *from != id && *to != id);
+        self.network.reconnect(id);
         if let Some(host) = self.hosts.get_mut(&id) {
             if std::mem::take(&mut host.is_slow) {
                 host.was_slow_in = Some(host.start);
@@ -311,9 +315,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             host.is_far = false;
             host.disk.set_room(None);
             host.disk.fail_reads(None);
-            host.running
-                .iter_mut()
-                .for_each(|replica| replica.delay_reads(false));
+            self.delay_reads(id, false);
             self.note_failed_reads(id, "read error while running");
             self.resume(id);
             self.schedule(id);
@@ -322,18 +324,15 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     pub(super) fn repair_all(&mut self) {
         self.log_event("all faults are repaired".into());
-        (self.environment, self.strand_until) = (self.environment.calm(), 0);
+        (self.environment, self.faults.strand_until) = (self.environment.calm(), 0);
         // Cancel scheduled repairs, because they would prematurely end the faults that later
         // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
         // repair.
         let is_off = |due: &SimEvent| {
-            let breaks = matches!(
-                due,
-                SimEvent::Strand(_) | SimEvent::CutOff(_) | SimEvent::Stop { .. }
-            );
+            let breaks = matches!(due, SimEvent::Strand(_) | SimEvent::CutOff(_));
             breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
         };
-        self.due.retain(|_, due| !is_off(due));
+        self.queue.cancel(is_off);
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
             self.repair(id);
@@ -347,15 +346,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Submits a request to replica `id` to add, remove or replace a member.
     fn change_members(&mut self, id: u64) {
         let running = self.hosts[&id].running.as_ref();
-        let Some(running) = running.filter(|_| self.data_loss.is_none()) else {
+        let Some(running) = running.filter(|_| self.faults.data_loss.is_none()) else {
             return;
         };
         let version = running.membership().version;
         let members = running.membership().members.iter();
         let members: Vec<u64> = members.map(|member| member.id.0).collect();
+        // A delayed join request succeeds only while its member is silent.
+        let is_silent = |member: &&u64| {
+            self.hosts[member].running.is_none() || self.network.cut.contains(&(**member, id))
+        };
+        if let Some(&silent) = members.iter().find(is_silent)
+            && self.random.chance(50)
+        {
+            let claim = Change::Claim(MemberId::new(silent, self.random.next() | 1));
+            return self.propose_change(id, vec![claim], None);
+        }
         let mut changes = Vec::new();
         if members.len() < 6 && self.random.chance(600) {
-            let is_witness = self.is_next_a_witness();
+            let is_witness = self.settings.is_next_a_witness();
             let new = self.new_replica(is_witness);
             changes.push(self.joining(new));
         }
@@ -401,17 +410,30 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let mut timing = generate_timing(&mut self.random);
         // Do not lengthen the heartbeat interval, because followers must catch up between two
         // digest comparisons.
-        timing.heartbeat = timing.heartbeat.min(self.timing.heartbeat);
+        timing.heartbeat = timing.heartbeat.min(self.settings.timing.heartbeat);
         // Timing-dependent checks use the longest election timeout.
-        self.timing.election = self.timing.election.max(timing.election);
+        self.settings.timing.election = self.settings.timing.election.max(timing.election);
         if self.random.chance(500) {
             // If only one replica's timeouts change, they must remain compatible with those of the
             // other replicas, whether that replica is the leader or a follower.
             timing.heartbeat = Duration::from_millis(20);
-            timing.election = self.timing.election;
-            self.give(id, EngineInput::Raft(Input::SetTiming(timing)));
+            timing.election = self.settings.timing.election;
+            self.set_own_timing(id, timing);
         } else {
             self.propose_change(id, vec![Change::SetTiming(timing)], None)
+        }
+    }
+
+    /// Changes the timeouts of only this replica, as a restart with other settings would.
+    pub(super) fn set_own_timing(&mut self, id: u64, timing: Timing) {
+        self.inject(id, |injector| injector.input(Input::SetTiming(timing)));
+    }
+
+    /// Injects an input into a replica, if it is running.
+    pub(super) fn inject(&mut self, id: u64, inject: impl FnOnce(&Injector)) {
+        if let Some(running) = &self.hosts[&id].running {
+            inject(&running.injector);
+            self.schedule(id);
         }
     }
 
@@ -434,22 +456,26 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         changes: Vec<Change>,
         if_version: Option<u64>,
     ) {
-        let (answer, pending) = Responder::new();
         let replaces = changes
             .iter()
             .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));
-        let request = ChangeRequest {
-            changes,
-            if_version,
-            timeout: Duration::from_secs(5),
-            awaits_voters: self.random.chance(700),
-            answer,
-        };
-        self.changes.push(conditions::Change {
-            if_version,
-            replaces,
-            pending,
-        });
-        self.give(by, EngineInput::ChangeMembers(Box::new(request)));
+        let mut change = member_change(changes).timeout(Duration::from_secs(5));
+        if let Some(version) = if_version {
+            change = change.if_version(version);
+        }
+        if self.random.chance(300) {
+            change = change.no_wait_for_promotion();
+        }
+        let pending = self.with_process(
+            by,
+            |process| each!(&process.replica, replica => replica.change_members(change)),
+        );
+        self.operator
+            .changes
+            .extend(pending.map(|pending| conditions::Change {
+                if_version,
+                replaces,
+                pending,
+            }));
     }
 }

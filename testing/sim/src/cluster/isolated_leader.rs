@@ -18,7 +18,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return;
         };
         if self.random.chance(300) {
-            self.strand_until = self.now + self.random.below(3 * SECOND);
+            self.faults.strand_until = self.now + self.random.below(3 * SECOND);
         }
         self.hosts.get_mut(&id).expect("leader should exist").is_far = true;
         let after = self.random.between(5 * MILLI, 50 * MILLI);
@@ -40,12 +40,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Sends the next request to this replica, as long as it considers itself the leader.
     pub(super) fn read_on(&mut self, id: u64, until: u64) {
-        if !self.injects_faults || self.now > until || !self.claims_leadership(id) {
+        if !self.faults.are_active || self.now > until || !self.claims_leadership(id) {
             return;
         }
         if self.random.chance(600) {
-            let event = self.clients.read_newest();
-            self.give(id, event);
+            self.request_read(id);
         } else {
             self.request_command(id)
         }

@@ -2,16 +2,14 @@
 
 use std::fmt::Debug;
 
+use littleraft::internal::{settings_hash, token_hash};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::join::JoinRequest;
 use littleraft_core::message::Body;
-use littleraft_core::{MemberId, Message, ReplicaId};
-use littleraft_engine::EngineInput;
-use littleraft_engine::identity::{settings_hash, token_hash};
-use littleraft_engine::join::Mode;
+use littleraft_core::{Member, MemberId, Message, ReplicaId};
 
 use super::fault::Fault;
-use super::node::TOKEN;
+use super::setup::{Mode, TOKEN};
 use super::world::{SimEvent, World};
 use crate::clock::{MILLI, SECOND};
 use crate::report::Violation;
@@ -28,18 +26,23 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn supervise(&mut self) {
         self.initialize_any();
         self.correct_addresses();
-        for (id, restart_at) in self.joins.clone() {
+        for (id, restart_at) in self.operator.joins.clone() {
             let members = self.members();
             // Its only contact may have been removed.
             if self.now > restart_at && !members.is_empty() && self.hosts[&id].is_joining() {
-                self.joins.insert(id, self.now + PATIENCE);
+                self.operator.joins.insert(id, self.now + PATIENCE);
                 self.host(id).setup.join_at = members;
                 self.kill(id);
             }
         }
         for id in self.members() {
-            let is_rejoining = self.hosts[&id].is_joining() && !self.joins.contains_key(&id);
-            if is_rejoining && self.has_obsolete_settings(id) {
+            let is_rejoining =
+                self.hosts[&id].is_joining() && !self.operator.joins.contains_key(&id);
+            if is_rejoining && self.is_blocked_by_import(id) {
+                self.log_event(format!("the operator restarts {id} without the import"));
+                self.bootstrap.is_import_disabled = true;
+                self.kill(id);
+            } else if is_rejoining && self.has_obsolete_settings(id) {
                 self.log_event(format!("the operator restarts {id} as an idle replica"));
                 self.host(id).setup.mode = Mode::Idle;
                 self.kill(id);
@@ -48,36 +51,58 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.at(INTERVAL, SimEvent::Supervise);
     }
 
+    /// Returns whether this is an importing founder whose settings name no reachable member.
+    /// Unlike other replicas, it does not follow the cluster's pings.
+    fn is_blocked_by_import(&self, id: u64) -> bool {
+        let is_reachable = |peer: &Member| {
+            self.checks.members().member(peer.id).is_some()
+                && self.network.address_of(peer.id.0) == peer.address
+                && !self.network.cut.contains(&(id, peer.id.0))
+        };
+        // In the disk-fault mode, no initial member moves or is removed.
+        id == 1
+            && self.imports(id)
+            && self.disks.is_none()
+            && !self.initial_members[1..].iter().any(is_reachable)
+            && self.lacks_member_file(id)
+    }
+
     /// Returns whether a member's settings are not the initial ones, and name no other member. It
     /// then ignores its cluster after a wipe.
     fn has_obsolete_settings(&self, id: u64) -> bool {
-        let settings = self.settings(id);
         let cluster = self.checks.members();
-        let is_named = |address| {
-            settings.join_at.contains(address)
-                || settings.members.iter().any(|peer| peer.address == *address)
+        let is_initial =
+            settings_hash(cluster.token_hash, &self.initial_members) == cluster.settings_hash;
+        let named = match self.hosts[&id].setup.mode {
+            Mode::Join => self.join_addresses(id),
+            Mode::Bootstrap if !is_initial => {
+                let peers = self.initial_members.iter().filter(|peer| peer.id.0 != id);
+                peers.map(|peer| peer.address.clone()).collect()
+            }
+            Mode::Bootstrap | Mode::Idle => return false,
         };
         let mut others = cluster.members.iter().filter(|member| member.id.0 != id);
-        settings.mode != Mode::Idle
-            && settings_hash(cluster.token_hash, &settings.members) != cluster.settings_hash
-            && !others.any(|member| is_named(&member.address))
+        !others.any(|member| named.contains(&member.address))
     }
 
     /// Makes a new replica join the cluster through the member `contact`.
     pub(super) fn join_at(&mut self, contact: u64) {
         let members = self.members();
-        let count = members.len() + self.joins.len();
-        if self.data_loss.is_none() && members.contains(&contact) && count < 6 {
+        let count = members.len() + self.operator.joins.len();
+        if self.faults.data_loss.is_none() && members.contains(&contact) && count < 6 {
             self.new_joiner(contact);
         }
     }
 
     pub(super) fn new_joiner(&mut self, contact: u64) -> u64 {
-        let (id, is_witness) = (self.hosts.len() as u64 + 1, self.is_next_a_witness());
+        let (id, is_witness) = (
+            self.hosts.len() as u64 + 1,
+            self.settings.is_next_a_witness(),
+        );
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;
         (setup.mode, setup.join_at) = (Mode::Join, vec![contact]);
-        self.joins.insert(id, self.now + PATIENCE);
+        self.operator.joins.insert(id, self.now + PATIENCE);
         self.start(id);
         id
     }
@@ -95,7 +120,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .pick(&[Fault::Kill, Fault::Pause, Fault::HungDisk, Fault::Isolated]);
         self.log_event(format!("{kind:?} at {failed} while {leader} is leader"));
         let id = self.new_joiner(contact);
-        self.joins.clear();
+        self.operator.joins.clear();
         self.break_down(failed, kind);
         let deadline = self.now + JOIN_NANOS;
         while !self.checks.members().is_voter(ReplicaId(id)) {
@@ -150,7 +175,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             term: 0,
             body: Body::Join(request.into()),
         };
-        self.give(leader, EngineInput::message(message.into()));
+        self.deliver(leader, message);
         self.pass(100 * MILLI)?;
         self.ensure(
             !self.checks.has_admitted(from),

@@ -8,8 +8,7 @@ use std::time::Duration;
 use littleraft::config::Timing;
 use littleraft::membership::{ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
-use littleraft_core::{Change, Input};
-use littleraft_engine::EngineInput;
+use littleraft_core::Change;
 
 use super::fault::Fault;
 use super::world::World;
@@ -73,17 +72,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     fn read_once_replaced(&mut self, leader: u64) -> Result<(), Violation> {
-        self.give(leader, EngineInput::Raft(Input::SetTiming(PATIENT)));
+        self.set_own_timing(leader, PATIENT);
         self.step_until(|world| world.is_replaced(leader) || !world.claims_leadership(leader))?;
         // The clients' commit index is updated in the next step.
         self.step()?;
         if self.is_replaced(leader) {
-            let read = self.clients.read_newest();
-            self.give(leader, read);
+            self.request_read(leader);
             self.step_until(|world| !world.claims_leadership(leader))?;
             self.reach("read on a deposed leader in joint membership");
         }
-        self.give(leader, EngineInput::Raft(Input::SetTiming(self.timing)));
+        self.set_own_timing(leader, self.settings.timing);
         Ok(())
     }
 }

@@ -88,7 +88,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.start(last);
         let until = self.now + PATIENCE;
-        while self.hosts[&last].running.is_some() && self.now < until {
+        while self.hosts[&last].process.is_some() && self.now < until {
             self.pass(20 * MILLI)?;
         }
         self.check_cause(last)?;
@@ -148,8 +148,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.end(id);
             self.hosts[&id].disk.survive_kill();
         }
-        self.cut.clear();
-        self.due.retain(|_, due| !matches!(due, SimEvent::Start(_)));
+        self.network.cut.clear();
+        self.queue.cancel(|due| matches!(due, SimEvent::Start(_)));
         self.hosts[&last].durable.look().clone()
     }
 

@@ -6,7 +6,6 @@ use std::fmt::Debug;
 
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::{EngineInput, Responder, TransferRequest};
 
 use super::fault::Fault;
 use super::world::World;
@@ -55,7 +54,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.start(leader);
         self.delay_reads(leader, true);
         // The other replicas cannot reach each other, so only this replica can be elected.
-        self.cut.retain(|link| link.0 != leader && link.1 != leader);
+        self.network.reconnect(leader);
         let leads = self.step_until(|world| world.claims_leadership(leader))?;
         self.pass(self.election_nanos() / 2)?;
         Ok(leads)
@@ -65,7 +64,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// One follower is partitioned before it receives the new entries. Returns the successor if all
     /// steps succeeded.
     fn replace_entries(&mut self, leader: u64, others: &[u64]) -> Result<Option<u64>, Violation> {
-        self.cut.clear();
+        self.network.cut.clear();
         self.break_down(leader, Fault::Isolated);
         let successor = |world: &Self| world.leader().filter(|id| *id != leader);
         self.step_until(|world| successor(world).is_some())?;
@@ -77,7 +76,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(&behind) = others.iter().find(can_be_spared) else {
             return Ok(None);
         };
-        self.cut.clear();
+        self.network.cut.clear();
         self.break_down(behind, Fault::Isolated);
         self.drop_partitioned_messages();
         Ok(self.commit_by(&[leader])?.then_some(successor))
@@ -87,19 +86,16 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// again to send them to the partitioned follower.
     fn lead_again(&mut self, leader: u64, successor: u64) -> Result<(), Violation> {
         self.delay_reads(leader, false);
-        let (answer, pending) = Responder::new();
-        self.transfers.push((Some(successor), pending));
-        let to = Some(ReplicaId(leader));
-        let request = TransferRequest { to, answer };
-        self.give(successor, EngineInput::TransferLeadership(request));
-        self.step_until(|world| world.transfers.is_empty())?;
+        self.request_transfer(successor, Some(ReplicaId(leader)), Some(successor));
+        self.step_until(|world| world.operator.transfers.is_empty())?;
         Ok(())
     }
 
-    fn delay_reads(&mut self, id: u64, are_delayed: bool) {
-        let host = self.hosts.get_mut(&id).expect("replica should exist");
-        if let Some(running) = &mut host.running {
-            running.delay_reads(are_delayed);
+    /// Starts or stops holding back the results of a running replica's log reads.
+    pub(super) fn delay_reads(&mut self, id: u64, are_delayed: bool) {
+        if let Some(running) = &self.hosts[&id].running {
+            let term = running.raft().term();
+            self.with_process(id, |process| process.log_reads.hold_all(are_delayed, term));
         }
     }
 }

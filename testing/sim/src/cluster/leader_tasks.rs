@@ -7,8 +7,8 @@ use std::sync::Arc;
 use littleraft::Pending;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::raw::RawStateMachine;
+use littleraft::request::{Committed, ProposeOptions};
 use littleraft::status::State;
-use littleraft_engine::{EngineInput, ReadTask, Responder, Submission, Wait};
 
 use super::probe::Probe;
 use super::world::{SimEvent, World};
@@ -45,89 +45,68 @@ pub(super) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
     duties: Option<Box<dyn LeaderTasks>>,
-    open: Vec<(u64, Pending<M::Response, ProposeError>)>,
-}
-
-struct Find<M>(TaskFactory<M>, Responder<Box<dyn LeaderTasks>, ReadError>);
-
-impl<M: RawStateMachine> ReadTask<Probe<M>> for Find<M> {
-    fn run(self: Box<Self>, machine: &Probe<M>, _: u64) {
-        self.1.send(Ok(self.0(machine.machine())));
-    }
-    fn fail(self: Box<Self>, error: ReadError) {
-        self.1.send(Err(error));
-    }
-    fn wait(&self) -> &dyn Wait<ReadError> {
-        &self.1
-    }
+    open: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Proposes the due commands on each leader.
     pub(super) fn run_leader_tasks(&mut self) {
-        let Some(finder) = self.finder.clone() else {
+        let Some(finder) = self.application.finder.clone() else {
             return;
         };
         let running = self.running().filter(|id| !self.hosts[id].setup.is_witness);
         for id in running.collect::<Vec<_>>() {
-            let host = self.hosts.get_mut(&id).expect("replica should exist");
-            let running = host.running.as_mut().expect("replica should be running");
-            let (progress, known) = (running.progress(), running.on_duty().take());
+            let running = self.member(id);
+            let (progress, known) = (running.progress(), running.leader_tasks.take());
             if progress.state != State::Leader {
                 continue;
             }
-            let now = host.clock.shows(self.now);
-            let (term, time) = (progress.term, now.wrapping_add(running.time_ahead()));
-            let on_duty = match known.filter(|on_duty| on_duty.term == term) {
-                Some(mut on_duty) => {
-                    on_duty.look(time);
-                    self.propose_what_is_due(id, &mut on_duty, time);
-                    on_duty
+            let (term, time) = (progress.term, self.cluster_time(id));
+            let tasks = match known.filter(|tasks| tasks.term == term) {
+                Some(mut tasks) => {
+                    tasks.look(time);
+                    self.propose_what_is_due(id, &mut tasks, time);
+                    tasks
                 }
                 None => {
-                    let (answer, pending) = Responder::new();
-                    let find = Find(finder.clone(), answer);
-                    self.give(id, EngineInput::Read(Box::new(find)));
+                    let finder = finder.clone();
+                    let find = move |probe: &Probe<M>| finder(&probe.machine());
                     RunningTasks {
                         term,
-                        found: Some(pending),
+                        found: self.with_replica(id, |_, replica| replica.read(find)),
                         duties: None,
                         open: Vec::new(),
                     }
                 }
             };
-            let running = self
-                .hosts
-                .get_mut(&id)
-                .and_then(|host| host.running.as_mut());
-            *running.expect("replica should be running").on_duty() = Some(on_duty);
+            self.member(id).leader_tasks = Some(tasks);
         }
         self.at(INTERVAL, SimEvent::RunLeaderTasks);
     }
 
-    fn propose_what_is_due(&mut self, id: u64, on_duty: &mut RunningTasks<Probe<M>>, time: u64) {
-        let duties = on_duty.duties.iter_mut();
+    fn propose_what_is_due(&mut self, id: u64, tasks: &mut RunningTasks<Probe<M>>, time: u64) {
+        let duties = tasks.duties.iter_mut();
         for (number, command) in duties.flat_map(|duties| duties.due(time)) {
             self.reach("background task proposed");
-            let (answer, pending) = Responder::new();
-            let mut submission = Submission::command(self.clients.tag_unchecked(&command), answer);
-            submission.term = Some(on_duty.term);
-            self.give(id, EngineInput::Propose(submission));
-            on_duty.open.push((number, pending));
+            let command = self.clients.tag_unchecked(&command);
+            let options = ProposeOptions::new().in_term(tasks.term);
+            let pending =
+                self.with_replica(id, |_, replica| replica.propose_with(command, options));
+            tasks.open.extend(pending.map(|pending| (number, pending)));
         }
     }
 
     /// Runs the cluster without faults, and then checks that no tasks remain.
     pub(super) fn finish_leader_tasks(&mut self) -> Result<(), Violation> {
-        if self.finder.is_none() {
+        if self.application.finder.is_none() {
             return Ok(());
         }
         self.pass(REST)?;
         let leader = self.leader().and_then(|id| self.hosts.get_mut(&id));
         let leader = leader.filter(|host| !host.setup.is_witness);
         let leader = leader.and_then(|host| host.running.as_mut());
-        let on_duty = leader.and_then(|leader| leader.on_duty().as_ref());
-        let left = match on_duty.and_then(|on_duty| on_duty.duties.as_ref()) {
+        let tasks = leader.and_then(|leader| leader.leader_tasks.as_ref());
+        let left = match tasks.and_then(|tasks| tasks.duties.as_ref()) {
             None => Some("no leader is running the background tasks".into()),
             Some(duties) => duties.left(),
         };

@@ -57,6 +57,8 @@ pub(super) struct Ledger {
     pub(super) lost_responses: BTreeSet<LogIndex>,
     /// Whether a response was large or failed to encode, in which case sessions may discard it.
     pub(super) has_uncacheable_response: bool,
+    /// The current rate of transient errors, per thousand applied commands.
+    pub(super) apply_errors: u64,
     /// The coverage points that state machines have reached.
     pub(super) reached: Vec<&'static str>,
     pub(super) violation: Option<Violation>,

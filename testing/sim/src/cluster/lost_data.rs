@@ -9,12 +9,11 @@ use std::path::{Path, PathBuf};
 use littleraft::membership::{Membership, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft_core::{Change, Member, Raft};
-use littleraft_engine::Corruption as Found;
-use littleraft_engine::join::Mode;
 
 use super::corruption::Corruption;
 use super::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR, SimDisk};
 use super::fault::Fault;
+use super::setup::Mode;
 use super::world::{SimEvent, World, address};
 use crate::clock::{MILLI, SECOND};
 
@@ -41,7 +40,7 @@ pub(super) enum DataLoss {
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns whether a file of this replica is corrupted.
     pub(super) fn is_corrupted(&self, id: u64) -> bool {
-        match self.data_loss {
+        match self.faults.data_loss {
             Some(DataLoss::Corrupted(rotten, _) | DataLoss::Corrupt(rotten)) => rotten == id,
             _ => self.has_bad_volume(id),
         }
@@ -54,13 +53,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             path.extension()
                 .is_some_and(|extension| extension == "part")
         };
-        matches!(&self.data_loss, Some(DataLoss::Corrupted(rotten, path)) if *rotten == id && has_arrived(path))
+        matches!(&self.faults.data_loss, Some(DataLoss::Corrupted(rotten, path)) if *rotten == id && has_arrived(path))
     }
 
     /// Returns whether the cluster can tolerate any failure of `id`.
     pub(super) fn can_be_spared(&self, id: u64) -> bool {
         let members = self.members();
-        let is_settled = members.contains(&id) && self.is_unchanging();
+        let is_settled = members.contains(&id) && self.operator.is_quiet(self.now);
         let newest = self.checks.members();
         let knows_members = |member: &u64| match self.hosts.get(member).map(|host| &host.running) {
             Some(Some(running)) => {
@@ -73,7 +72,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
-        self.data_loss.is_none() && is_settled && all_agree && self.has_other_state(id)
+        self.faults.data_loss.is_none() && is_settled && all_agree && self.has_other_state(id)
     }
 
     /// Returns whether another full replica has received the initial state, which a witness cannot
@@ -84,17 +83,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         members.any(|other| other != id && self.may_lead(other) && has_log(other))
     }
 
-    /// Returns whether no membership change is in progress, and no timed-out change can still take
-    /// effect.
-    pub(super) fn is_unchanging(&self) -> bool {
-        self.changes.is_empty()
-            && self.joins.is_empty()
-            && self.last_change + QUIET_NANOS <= self.now
-    }
-
     /// Replaces the disk with an empty one and restarts the replica.
     pub(super) fn wipe(&mut self, id: u64) {
-        if let Some(DataLoss::Corrupt(corrupt)) = self.data_loss {
+        if let Some(DataLoss::Corrupt(corrupt)) = self.faults.data_loss {
             self.reach("corrupted disk wiped before repair");
             return self.wipe_volume(corrupt);
         }
@@ -105,8 +96,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         self.reach("disk wiped");
         // A sole initial member would bootstrap again unless its member file lists the others.
-        let members = &self.checks.members().members;
-        let keeps_file = self.recorded_members(id) == Some(members) && self.random.chance(600);
+        let keeps_file = self.has_current_member_file(id) && self.random.chance(600);
         self.wipe_volume(id);
         if keeps_file {
             return;
@@ -119,7 +109,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         // The operator may remove the member while it is already rejoining.
         if is_removed {
-            self.data_loss = Some(DataLoss::Lost(id));
+            self.faults.data_loss = Some(DataLoss::Lost(id));
             self.at(SECOND, SimEvent::Operate);
         }
     }
@@ -129,8 +119,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.kill(id);
         self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
         self.lose_directory(id);
-        if matches!(self.data_loss, None | Some(DataLoss::Corrupt(_))) {
-            self.data_loss = Some(DataLoss::Repairing(id));
+        if matches!(self.faults.data_loss, None | Some(DataLoss::Corrupt(_))) {
+            self.faults.data_loss = Some(DataLoss::Repairing(id));
         }
     }
 
@@ -154,7 +144,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn may_lose_again(&self, id: u64) -> bool {
         let own = self.hosts[&id].member_id();
         let votes = |membership: &Membership| own.is_some_and(|own| membership.votes(own));
-        self.data_loss == Some(DataLoss::Repairing(id))
+        self.faults.data_loss == Some(DataLoss::Repairing(id))
             && (self.checks.is_lost(id) || own.is_some())
             && !self.checks.memberships().iter().any(votes)
     }
@@ -165,7 +155,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.kill(id);
         self.hosts[&id].disk.lose(MANIFEST.as_ref());
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Corrupted(id, MANIFEST.into()));
+        self.faults.data_loss = Some(DataLoss::Corrupted(id, MANIFEST.into()));
     }
 
     /// Deletes the snapshots and the state machine's files.
@@ -174,9 +164,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let members = self.members();
         let is_full = members.contains(&id) && !setup.is_witness;
         let is_spared = is_full && survives(self.checks.members(), id, &members);
-        let is_calm = self.data_loss.is_none() && self.is_unchanging();
+        let is_calm = self.faults.data_loss.is_none() && self.operator.is_quiet(self.now);
         // The member finds its peers through the member file, which must be up to date.
-        let knows_peers = self.recorded_members(id) == Some(&self.checks.members().members);
+        let knows_peers = self.has_current_member_file(id);
         if !is_spared || !is_calm || !knows_peers || !self.has_other_state(id) {
             return;
         }
@@ -184,39 +174,37 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.kill(id);
         self.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, MACHINE_DIR]);
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
-    }
-
-    pub(super) fn recorded_members(&self, id: u64) -> Option<&Vec<Member>> {
-        Some(&self.hosts[&id].member_file.as_ref()?.written()?.members)
+        self.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
     }
 
     /// Records that a replica has started. If it has kept its log despite the corruption, it must
     /// again have every entry that it acknowledged.
     pub(super) fn note_start(&mut self, id: u64) {
         let lost_state = DataLoss::Corrupted(id, SNAPSHOTS_DIR.into());
-        if self.data_loss != Some(lost_state) && self.data_loss != Some(DataLoss::Corrupt(id)) {
+        if self.faults.data_loss != Some(lost_state)
+            && self.faults.data_loss != Some(DataLoss::Corrupt(id))
+        {
             return;
         }
         self.checks.regain(id);
         // Even on its old directory, it may not have its role.
-        self.data_loss = Some(DataLoss::Repairing(id));
+        self.faults.data_loss = Some(DataLoss::Repairing(id));
     }
 
     /// Detects the end of a repair. Called after each step.
     pub(super) fn poll_repair(&mut self) {
-        let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.data_loss else {
+        let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.faults.data_loss else {
             return;
         };
         let members = self.checks.members();
         let Some(own) = members.member(ReplicaId(id)) else {
             // The member has been replaced in the meantime.
-            self.data_loss = None;
+            self.faults.data_loss = None;
             self.end(id);
             self.host(id).is_gone = true;
             return;
         };
-        let is_complete = self.data_loss == Some(DataLoss::Repairing(id))
+        let is_complete = self.faults.data_loss == Some(DataLoss::Repairing(id))
             && self.hosts[&id].member_id() == Some(own.member_id())
             && own.replacement.is_none()
             && !own.promote_when_caught_up
@@ -224,8 +212,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if is_complete {
             self.reach("member repaired");
             self.log_event(format!("{id} has been repaired"));
-            self.data_loss = None;
-            self.last_change = self.now;
+            self.faults.data_loss = None;
+            self.operator.last_change = self.now;
         }
     }
 
@@ -233,7 +221,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// checkpoint and the corruption, corruption of that data could be indistinguishable from a
     /// torn write.
     pub(super) fn rot(&mut self, id: u64) {
-        if self.may_lose_again(id) {
+        let repairing = self.running().find(|id| self.may_lose_again(*id));
+        if let Some(id) = repairing {
             return self.corrupt_again(id);
         }
         if self.random.chance(300) {
@@ -246,7 +235,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         let running = host.running.as_mut().expect("replica should be running");
-        if running.rest().is_err() {
+        if running.checkpoint().is_err() {
             return;
         }
         let path = self.random.pick(&host.disk.paths());
@@ -260,7 +249,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             let file = path.display();
             self.log_event(format!("{damage:?} at byte {at} of {file} of {id}"));
             self.checks.lose(id);
-            self.data_loss = Some(DataLoss::Corrupted(id, path));
+            self.faults.data_loss = Some(DataLoss::Corrupted(id, path));
             if self.random.chance(500) {
                 self.restart_corrupted();
             }
@@ -270,7 +259,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Restarts a replica that has a corrupted file. Either the replica must detect the corruption,
     /// or the corruption must not have affected any of its data.
     pub(super) fn restart_corrupted(&mut self) {
-        if let Some(DataLoss::Corrupted(id, _)) = self.data_loss {
+        if let Some(DataLoss::Corrupted(id, _)) = self.faults.data_loss {
             self.host(id).halt();
             self.hosts[&id].disk.survive_kill();
             self.start(id);
@@ -278,9 +267,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     /// Handles a replica that has detected corruption. The error must name the corrupted file.
-    pub(super) fn found_corruption(&mut self, id: u64, error: &str, found: Option<Found>) {
+    pub(super) fn found_corruption(&mut self, id: u64, error: &str, is_repairable: bool) {
         let portable = |text: &str| text.replace('\\', "/");
-        if let Some(DataLoss::Corrupted(_, path)) = self.data_loss.clone()
+        if let Some(DataLoss::Corrupted(_, path)) = self.faults.data_loss.clone()
             && !portable(error).contains(&portable(&self.known_as(id, &path).to_string_lossy()))
         {
             let text = format!(
@@ -294,13 +283,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.hosts[&id].running.is_some() {
             self.note_fault();
         }
-        match found.filter(|_| self.hosts[&id].setup.heals) {
-            Some(found) if self.disks.is_some() => self.begin_repair(id, found),
-            Some(found) => {
-                self.data_loss = Some(DataLoss::Corrupt(id));
-                self.begin_repair(id, found);
-            }
-            None => self.leave_to_operator(id),
+        if !is_repairable || !self.hosts[&id].setup.heals {
+            self.leave_to_operator(id);
+        } else if self.disks.is_none() {
+            self.faults.data_loss = Some(DataLoss::Corrupt(id));
         }
     }
 
@@ -310,7 +296,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.disks.is_some() {
             return self.request_wipe(id);
         }
-        self.data_loss = Some(DataLoss::Lost(id));
+        self.faults.data_loss = Some(DataLoss::Lost(id));
         self.host(id).is_gone = true;
         self.at(MILLI, SimEvent::Operate);
     }
@@ -334,8 +320,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Performs the operator's next action.
     pub(super) fn operate(&mut self) {
         let members = self.members();
-        let is_busy = !self.changes.is_empty() || members.is_empty();
-        match self.data_loss {
+        let is_busy = !self.operator.changes.is_empty() || members.is_empty();
+        match self.faults.data_loss {
             None
             | Some(DataLoss::Corrupted(..) | DataLoss::Corrupt(_) | DataLoss::Repairing(_)) => {
                 return;
@@ -357,7 +343,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 } else {
                     self.new_replica(is_witness)
                 };
-                self.data_loss = Some(DataLoss::Replaced(new));
+                self.faults.data_loss = Some(DataLoss::Replaced(new));
             }
             Some(DataLoss::Replaced(new)) if members.contains(&new) => self.poll_replacement(new),
             Some(DataLoss::Replaced(new)) => self.change(new, vec![self.joining(new)]),
@@ -370,7 +356,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let member = self.checks.members().member(ReplicaId(new));
         if member.is_some_and(|member| self.hosts[&new].member_id() == Some(member.member_id())) {
             self.reach("lost replica replaced");
-            self.data_loss = None;
+            self.faults.data_loss = None;
         }
     }
 

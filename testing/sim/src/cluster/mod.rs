@@ -1,10 +1,9 @@
-//! The simulated cluster, which runs the real engine, WAL, snapshots and sessions with a
-//! user-supplied state machine.
+//! The simulated cluster, which runs real replicas with a user-supplied state machine.
 //!
 //! The `checks` module inspects the algorithm's internal state after each step. All other checks
 //! only use what clients and state machines can observe.
 
-mod any_replica;
+mod addresses;
 mod bootstrap;
 mod bootstrap_checks;
 mod calls;
@@ -36,32 +35,40 @@ mod late_read;
 mod leader_tasks;
 mod ledger;
 mod links;
+mod log_reads;
 mod lost_data;
 mod network;
-mod node;
+mod operator;
 mod partial_repair;
 mod paused_round;
 mod probe;
+mod process;
 mod progress;
 mod promotion;
+mod queue;
 mod quorum_loss;
 mod reads;
 #[cfg(test)]
 mod real_threads;
+mod recorder;
 mod repair;
 mod repeat;
-mod replica;
 mod requests;
 mod restored_member;
+mod running;
 mod scheduling;
 mod service;
+mod settings;
 mod settled;
+mod setup;
 mod simulation;
 mod slow_leader;
 mod slow_network;
 mod staging;
 mod stall;
 mod startup;
+mod steps;
+mod stops;
 mod stored;
 mod torn_change;
 mod transfers;

@@ -1,27 +1,22 @@
-//! Replica addresses. A message goes to the address that the sender's engine has chosen. One replica
-//! may move to a new address, two replicas may swap addresses, or a majority may move at once.
+//! The state of the network: its addresses, partitions and links.
 
-use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::collections::{BTreeMap, BTreeSet};
 
-use littleraft::membership::Member;
-use littleraft::raw::RawStateMachine;
-use littleraft::transport::Message;
-use littleraft_core::Change;
+use super::links::Links;
+use super::world::address;
 
-use super::fault::Fault;
-use super::world::{World, address};
-
-/// Faults that can remove a member permanently.
-const DESTRUCTIVE: [Fault; 4] = [Fault::Members, Fault::Wipe, Fault::Rot, Fault::LostMajority];
-
-/// The addresses at which the replicas listen.
 #[derive(Default)]
 pub(super) struct Network {
-    /// The replicas that have moved.
+    /// The addresses of the replicas that have moved.
     moved: BTreeMap<u64, String>,
     /// The number of new addresses assigned by moves.
     new_addresses: u64,
+    /// The partitioned links, as (from, to).
+    pub(super) cut: BTreeSet<(u64, u64)>,
+    /// Set while the network is slow.
+    pub(super) links: Option<Links>,
+    /// The arrival time of the last message on each link, tracked after the fault phase.
+    arrivals: BTreeMap<(u64, u64), u64>,
 }
 
 impl Network {
@@ -29,142 +24,42 @@ impl Network {
     pub(super) fn address_of(&self, id: u64) -> String {
         self.moved.get(&id).cloned().unwrap_or_else(|| address(id))
     }
-}
 
-impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    pub(super) fn has_addresses(&self) -> bool {
-        self.faults.allows(Fault::Move)
-    }
-
-    /// Returns the host that receives a message. Unless replicas can move, every address of a
-    /// replica is an alias for its host, so that wrong ones can be recorded freely.
-    pub(super) fn recipient(&self, address: &str, message: &Message) -> Option<u64> {
-        let named = message.to.replica.0;
-        if named != 0 && !self.has_addresses() {
-            return Some(named);
+    /// Returns the replica that currently listens at an address.
+    pub(super) fn host_at(&self, address: &str) -> Option<u64> {
+        if let Some((id, _)) = self.moved.iter().find(|(_, moved)| *moved == address) {
+            return Some(*id);
         }
-        let mut moved = self.network.moved.iter();
-        let moved = moved
-            .find(|(_, moved)| *moved == address)
-            .map(|(id, _)| *id);
-        let original = address
-            .strip_prefix("replica ")
-            .and_then(|id| id.parse().ok());
-        moved.or(original.filter(|id| !self.network.moved.contains_key(id)))
+        let original = address.strip_prefix("replica ")?.parse().ok();
+        original.filter(|id| !self.moved.contains_key(id))
     }
 
-    /// Sends the messages of a running replica.
-    pub(super) fn send_from(&mut self, id: u64, messages: Vec<Message>) {
-        for message in messages {
-            let sender = self.hosts[&id].running.as_ref();
-            let address = sender.and_then(|sender| sender.destination(&message));
-            if let Some(to) = address.and_then(|address| self.recipient(&address, &message)) {
-                self.send(id, to, message);
-            }
-        }
+    pub(super) fn assign_new_address(&mut self, id: u64) {
+        self.new_addresses += 1;
+        self.moved
+            .insert(id, format!("new place {}", self.new_addresses));
     }
 
-    /// Records the members' actual addresses, as an operator would. If addresses are aliases, a
-    /// wrong one matters only to a member that may have to rejoin.
-    pub(super) fn correct_addresses(&mut self) {
-        let correction = |member: &Member| {
-            let actual = self.network.address_of(member.id.0);
-            let matters = self.has_addresses() || self.hosts[&member.id.0].running.is_none();
-            (matters && actual != member.address).then_some(Change::SetAddress(member.id, actual))
-        };
-        let changes = Vec::from_iter(self.checks.members().members.iter().filter_map(correction));
-        if changes.is_empty() || !self.changes.is_empty() {
-            return;
-        }
-        if let Some(leader) = self.leader() {
-            self.reach("address corrected by the operator");
-            self.propose_change(leader, changes, None);
-        }
+    pub(super) fn swap_addresses(&mut self, id: u64, other: u64) {
+        let [ours, theirs] = [id, other].map(|id| self.address_of(id));
+        self.moved.extend([(id, theirs), (other, ours)]);
     }
 
-    /// Returns a member whose address is outdated in the membership of a running member.
-    pub(super) fn misplaced(&self) -> Option<u64> {
-        if !self.has_addresses() {
-            return None;
-        }
-        let members = self.members();
-        let running = members
-            .iter()
-            .filter_map(|id| self.hosts[id].running.as_ref());
-        let mut recorded = running.flat_map(|running| &running.membership().members);
-        let misplaced = recorded.find(|it| self.network.address_of(it.id.0) != it.address);
-        misplaced.map(|member| member.id.0)
+    /// Partitions a replica from `others`, in both directions.
+    pub(super) fn separate(&mut self, id: u64, others: impl Iterator<Item = u64>) {
+        self.cut
+            .extend(others.flat_map(|other| [(id, other), (other, id)]));
     }
 
-    /// Returns whether a fault must be postponed until all address changes are recorded in the
-    /// membership. Before then, the fault could remove the only member that all the other members
-    /// can still reach.
-    pub(super) fn must_wait(&self, fault: Fault) -> bool {
-        DESTRUCTIVE.contains(&fault) && self.may_lose_contact()
+    /// Restores all links of a replica.
+    pub(super) fn reconnect(&mut self, id: u64) {
+        self.cut.retain(|(from, to)| *from != id && *to != id);
     }
 
-    /// Returns whether some members may depend on one particular member to find each other.
-    pub(super) fn may_lose_contact(&self) -> bool {
-        self.has_addresses() && (self.members().is_empty() || self.misplaced().is_some())
-    }
-
-    /// Returns whether all members are running and have the same durable membership.
-    fn know_each_other(&self, members: &[u64]) -> bool {
-        let version = |id: &u64| {
-            let raft = self.hosts[id].running.as_ref()?.raft();
-            let settled = raft.settled_membership()?;
-            // Wait for pending promotions, because a promoted learner may replace the only member
-            // that does not move.
-            let is_complete = !settled
-                .members
-                .iter()
-                .any(|member| member.promote_when_caught_up);
-            (raft.durable() >= raft.committed() && is_complete).then_some(settled.version)
-        };
-        let mut versions = members.iter().map(version);
-        let first = versions.next().flatten();
-        first.is_some() && versions.all(|version| version == first)
-    }
-
-    /// Restarts replicas at different addresses. Each move must be recorded in the membership
-    /// before the next move starts, because a replica that is offline while all its peers move
-    /// cannot find them again.
-    pub(super) fn move_to_other_addresses(&mut self, id: u64) {
-        let members = self.members();
-        let is_whole = self.data_loss.is_none()
-            && self.changes.is_empty()
-            && self.joins.is_empty()
-            && self.know_each_other(&members);
-        if !is_whole || !members.contains(&id) || self.misplaced().is_some() {
-            return;
-        }
-        let others: Vec<u64> = members
-            .iter()
-            .copied()
-            .filter(|other| *other != id)
-            .collect();
-        let moving = match self.random.below(3) {
-            0 if !others.is_empty() => {
-                let other = self.random.pick(&others);
-                let [ours, theirs] = [id, other].map(|id| self.network.address_of(id));
-                self.network.moved.extend([(id, theirs), (other, ours)]);
-                self.reach("two replicas swapped addresses");
-                vec![id, other]
-            }
-            1 if others.len() >= 2 => {
-                self.reach("all replicas but one moved at once");
-                others
-            }
-            _ => vec![id],
-        };
-        let is_swap = moving.len() == 2 && moving[0] == id;
-        for id in moving {
-            if !is_swap {
-                self.network.new_addresses += 1;
-                let new = format!("new place {}", self.network.new_addresses);
-                self.network.moved.insert(id, new);
-            }
-            self.kill(id);
-        }
+    /// Postpones an arrival time as far as necessary to preserve the order of a link's messages.
+    pub(super) fn keep_order(&mut self, link: (u64, u64), arrival: u64) -> u64 {
+        let last = self.arrivals.entry(link).or_default();
+        *last = arrival.max(*last + 1);
+        *last
     }
 }

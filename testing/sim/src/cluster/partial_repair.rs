@@ -17,7 +17,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn repair_half(&mut self) -> Result<(), Violation> {
         // Skip the check if the majority might depend on a replica that has lost its data, or on a
         // replica that is needed for address discovery.
-        if self.data_loss.is_some() || self.may_lose_contact() {
+        if self.faults.data_loss.is_some() || self.may_lose_contact() {
             return Ok(());
         }
         let kinds = [Fault::Pause, Fault::HungDisk, Fault::Kill, Fault::Isolated];
@@ -69,18 +69,14 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.end(id);
                 self.hosts[&id].disk.survive_kill();
                 let starts = |due: &SimEvent| matches!(due, SimEvent::Start(of) if *of == id);
-                self.due.retain(|_, due| !starts(due));
+                self.queue.cancel(starts);
             }
             // The replica can send but not receive.
             Fault::OneWay => {
                 let others = self.hosts.keys().copied();
-                self.cut.extend(others.map(|other| (other, id)));
+                self.network.cut.extend(others.map(|other| (other, id)));
             }
-            _ => {
-                let others = self.hosts.keys().copied();
-                let links = others.flat_map(|other| [(id, other), (other, id)]);
-                self.cut.extend(links);
-            }
+            _ => self.network.separate(id, self.hosts.keys().copied()),
         }
     }
 

@@ -22,7 +22,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let host = self.hosts.get_mut(&id).expect("replica should be running");
         let begins = round > host.read_round;
         host.read_round = host.read_round.max(round);
-        let matches_directory = self.injects_faults && self.faults.allows(Fault::Pause);
+        let matches_directory = self.faults.may_inject(Fault::Pause);
         if !begins || !matches_directory || !self.random.chance(10) {
             return;
         }

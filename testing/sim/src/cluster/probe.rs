@@ -2,19 +2,20 @@
 
 use std::fmt::Debug;
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
 use littleraft::Context;
-use littleraft::raw::{Encoding, LibraryState, LogId, RawStateMachine, Stager};
-use littleraft_engine::Pause;
-use littleraft_engine::raw::Kind;
+use littleraft::raw::{
+    Encoding, Kind, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager, fatal,
+};
+use littleraft_core::Codec;
 use littleraft_wal::Disk;
 
 use super::disk::SimDisk;
 use super::ledger::{Applied, Incarnation, SharedLedger};
-use super::replica::Setup;
+use super::setup::Setup;
 use super::staging::SimStager;
 use super::stored::Stored;
 use crate::random::Random;
@@ -31,22 +32,31 @@ const TRANSIENT: io::ErrorKind = io::ErrorKind::ResourceBusy;
 /// The size up to which the responses of a run cannot fill the cache of the sessions.
 const SMALL_RESPONSE_BYTES: usize = 256;
 
-/// Retries injected errors immediately. Other errors stop the replica, because a simulated disk
-/// cannot recover during a work item.
-pub(super) struct RetryInjected;
+/// Returns the applied index in the status of a replica.
+pub(super) type AppliedIndex = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-impl Pause for RetryInjected {
-    fn wait(&mut self, _: u64, error: &io::Error) -> bool {
-        error.kind() == TRANSIENT
+/// The user's state machine, which the checks inspect while the applier owns the [`Probe`].
+pub(super) struct SharedMachine<M> {
+    machine: Mutex<M>,
+    disk: SimDisk,
+    incarnation: Incarnation,
+}
+
+impl<M: RawStateMachine> SharedMachine<M> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, M> {
+        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn resume(&mut self) {}
+    /// Each diverged replica has a different digest, so they never outvote the others.
+    pub(super) fn digest(&self) -> Option<u64> {
+        let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
+        Some(self.lock().digest()? ^ if has_diverged { self.incarnation.id } else { 0 })
+    }
 }
 
 pub(super) struct Probe<M> {
-    machine: M,
-    disk: SimDisk,
-    incarnation: Incarnation,
+    shared: Arc<SharedMachine<M>>,
+    applied_index: Option<AppliedIndex>,
     ledger: SharedLedger,
     is_restored: bool,
     /// The on-disk state, if the state is persisted.
@@ -65,9 +75,12 @@ impl<M: RawStateMachine> Probe<M> {
         ledger: SharedLedger,
     ) -> Self {
         Self {
-            machine,
-            disk,
-            incarnation,
+            shared: Arc::new(SharedMachine {
+                machine: machine.into(),
+                disk,
+                incarnation,
+            }),
+            applied_index: None,
             ledger,
             is_restored: false,
             kept: None,
@@ -78,29 +91,48 @@ impl<M: RawStateMachine> Probe<M> {
     }
 
     /// Returns the user's state machine.
-    pub(super) fn machine(&self) -> &M {
-        &self.machine
+    pub(super) fn machine(&self) -> MutexGuard<'_, M> {
+        self.shared.lock()
+    }
+
+    /// Connects the probe to its replica, and returns a handle for the checks.
+    pub(super) fn share(&mut self, applied_index: Option<AppliedIndex>) -> Weak<SharedMachine<M>> {
+        self.applied_index = applied_index;
+        Arc::downgrade(&self.shared)
+    }
+
+    /// Returns the index of the last entry whose effect a read observes.
+    pub(super) fn visible_index(&self) -> u64
+    where
+        M::Response: Debug,
+    {
+        let applied = self.applied_index.as_ref().map(|read| read());
+        applied.max(Self::applied_index(self)).unwrap_or(0)
     }
 
     /// Applies a command as the first entry of a log, without recording it.
     pub(super) fn preload(&mut self, command: &[u8]) -> io::Result<()> {
         let command = (M::COMMAND_ENCODING.decode)(&Bytes::copy_from_slice(command))?;
         let context = Context::new(1, SystemTime::UNIX_EPOCH);
-        self.machine.apply(command, &context).map(drop)
+        self.machine().apply(command, &context).map(drop)
     }
 
     /// Stores the state as if it had been written without the library.
     pub(super) fn store_unreplicated(&mut self) -> io::Result<()> {
         let kept = self.kept.as_mut();
         kept.map_or(Ok(()), |kept| {
-            kept.write(LogId::default(), &LibraryState::default(), &self.machine)
+            kept.write(
+                LogId::default(),
+                &LibraryState::default(),
+                &*self.shared.lock(),
+            )
         })
     }
 
     /// Persists the state as `setup` specifies.
     pub(super) fn kept(mut self, setup: &Setup) -> io::Result<Self> {
-        self.stager = setup.stages.then(|| SimStager(self.disk.clone()));
-        let kept = Stored::open(self.disk.clone(), setup, &mut self.machine)?;
+        self.stager = setup.stages.then(|| SimStager(self.shared.disk.clone()));
+        let kept = Stored::open(self.shared.disk.clone(), setup, &mut *self.shared.lock())?;
         self.is_restored = true;
         self.kept = Some(kept);
         Ok(self)
@@ -108,15 +140,20 @@ impl<M: RawStateMachine> Probe<M> {
 
     /// Fails some attempts to apply a command, and checks that the library retries them.
     fn inject_error(&mut self, index: u64, tag: u64) -> io::Result<()> {
+        let mut ledger = self.ledger.open();
+        let mut permille = ledger.apply_errors;
         if let Some(failed) = self.failed.take() {
-            let mut ledger = self.ledger.open();
+            permille *= 4;
             ledger.reached.push("apply retried");
             if failed != (index, tag) {
-                let text = format!("{} did not retry entry {}", self.incarnation, failed.0);
+                let text = format!(
+                    "{} did not retry entry {}",
+                    self.shared.incarnation, failed.0
+                );
                 ledger.violate("apply retries", text);
             }
         }
-        if self.random.chance(50) {
+        if self.random.chance(permille) {
             self.failed = Some((index, tag));
             return Err(TRANSIENT.into());
         }
@@ -129,6 +166,14 @@ impl<M: RawStateMachine> Probe<M> {
                 bytes.len() <= SMALL_RESPONSE_BYTES && (encoding.decode)(&bytes).is_ok()
             })
         })
+    }
+}
+
+/// Makes an error of the user's state machine stop the replica, so that it need not support retries.
+fn permanent(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::InvalidData => error,
+        _ => fatal(error),
     }
 }
 
@@ -160,54 +205,59 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         command.truncate(length as usize);
         if tag == FOREIGN_TAG {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
-            return self.machine.apply(command, context);
+            return self.machine().apply(command, context).map_err(permanent);
         }
         self.inject_error(place, tag)?;
         if std::mem::take(&mut self.is_restored) {
-            let digest = self.machine.digest();
-            self.ledger.open().compare(self.incarnation, place, digest);
+            let digest = self.machine().digest();
+            self.ledger
+                .open()
+                .compare(self.shared.incarnation, place, digest);
         }
         let response = self
-            .machine
-            .apply((M::COMMAND_ENCODING.decode)(&command)?, context)?;
+            .machine()
+            .apply((M::COMMAND_ENCODING.decode)(&command)?, context)
+            .map_err(permanent)?;
         let applied = Applied {
             term,
             tag,
             command,
             response: format!("{response:?}"),
-            digest: self.machine.digest(),
-            by: self.incarnation,
+            digest: self.machine().digest(),
+            by: self.shared.incarnation,
         };
         let mut ledger = self.ledger.open();
         ledger.record(place, applied);
         ledger.has_uncacheable_response |= !Self::is_cacheable(&response);
         if let Some(stored) = &mut self.kept {
-            stored.store_command(place, &self.machine)?;
+            stored
+                .store_command(place, &*self.shared.lock())
+                .map_err(permanent)?;
         }
         Ok(response)
     }
 
     fn snapshot(&self) -> io::Result<M::Snapshot> {
-        self.machine.snapshot()
+        self.machine().snapshot()
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         match &self.stager {
-            Some(stager) => self.machine.restore(&mut &*stager.load(snapshot)?)?,
-            None => self.machine.restore(snapshot)?,
+            Some(stager) => self.machine().restore(&mut &*stager.load(snapshot)?)?,
+            None => self.machine().restore(snapshot).map_err(permanent)?,
         }
         self.is_restored = true;
         self.kept.iter_mut().for_each(Stored::reset_applied_index);
-        self.disk.lose(DIVERGENCE_FILE.as_ref());
+        self.shared.disk.lose(DIVERGENCE_FILE.as_ref());
         Ok(())
     }
 
     fn next_deadline(&self) -> Option<SystemTime> {
-        self.machine.next_deadline()
+        self.machine().next_deadline()
     }
 
     fn on_timer(&mut self, context: &Context) {
-        let (index, before) = (context.index, self.machine.digest());
+        let (index, before) = (context.index, self.machine().digest());
         let mut ledger = self.ledger.open();
         if self
             .next_deadline()
@@ -215,27 +265,29 @@ impl<M: RawStateMachine<Response: Debug>> RawStateMachine for Probe<M> {
         {
             let text = format!(
                 "{} fired a timer at {index} that was not due",
-                self.incarnation
+                self.shared.incarnation
             );
             ledger.violate("timers", text);
         }
-        self.machine.on_timer(context);
-        ledger.record_timer(index, before, self.machine.digest());
+        self.machine().on_timer(context);
+        ledger.record_timer(index, before, self.machine().digest());
     }
 
-    /// Each diverged replica has a different digest, so they never outvote the others.
+    fn handle_query(&self, _: &LeaderQuery) -> Bytes {
+        self.visible_index().to_bytes()
+    }
+
     fn digest(&self) -> Option<u64> {
-        let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
-        Some(self.machine.digest()? ^ if has_diverged { self.incarnation.id } else { 0 })
+        self.shared.digest()
     }
 }
 
 impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
     fn commit(probe: &mut Self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let Some(kept) = &mut probe.kept else {
-            return M::Kind::commit(&mut probe.machine, upto, library);
+            return M::Kind::commit(&mut *probe.shared.lock(), upto, library).map_err(permanent);
         };
-        kept.commit(upto, library, &probe.machine)?;
+        kept.commit(upto, library, &*probe.shared.lock())?;
         let stager = probe.stager.as_ref();
         stager.map_or(Ok(()), |stager| {
             stager.remove_up_to(kept.last_persisted().0.index)
@@ -244,22 +296,22 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
 
     fn sync(probe: &mut Self) -> io::Result<()> {
         match &mut probe.kept {
-            Some(kept) => kept.sync(&probe.machine),
-            None => M::Kind::sync(&mut probe.machine),
+            Some(kept) => kept.sync(&*probe.shared.lock()),
+            None => M::Kind::sync(&mut *probe.shared.lock()),
         }
     }
 
     fn is_empty(probe: &Self) -> io::Result<bool> {
         let kept = probe.kept.as_ref();
         kept.map_or_else(
-            || M::Kind::is_empty(&probe.machine),
+            || M::Kind::is_empty(&*probe.shared.lock()),
             |kept| Ok(!kept.exists),
         )
     }
 
     fn applied_index(probe: &Self) -> Option<u64> {
         let stored = probe.kept.as_ref().and_then(Stored::applied_index);
-        stored.or_else(|| M::Kind::applied_index(&probe.machine))
+        stored.or_else(|| M::Kind::applied_index(&*probe.shared.lock()))
     }
 
     fn stager(probe: &Self) -> Option<Arc<dyn Stager>> {
@@ -268,6 +320,6 @@ impl<M: RawStateMachine<Response: Debug>> Kind<Self> for Probe<M> {
 
     fn last_persisted(probe: &Self) -> Option<(LogId, LibraryState)> {
         let kept = probe.kept.as_ref().map(Stored::last_persisted);
-        kept.or_else(|| M::Kind::last_persisted(&probe.machine))
+        kept.or_else(|| M::Kind::last_persisted(&*probe.shared.lock()))
     }
 }

@@ -3,8 +3,8 @@
 
 use std::fmt::Debug;
 
+use littleraft::config::Config;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::EngineConfig;
 
 use super::degradation::Degradation;
 use super::fault::Fault;
@@ -17,7 +17,7 @@ const PROMOTION_TIMEOUTS: u64 = 100;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn promote_during_writes(&mut self) -> Result<(), Violation> {
-        if self.data_loss.is_some() || !self.faults.allows(Fault::Join) {
+        if self.faults.data_loss.is_some() || !self.faults.allows(Fault::Join) {
             return Ok(());
         }
         self.restart_with_high_limits()?;
@@ -61,7 +61,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.environment = self.environment.with_high_throughput();
         for id in self.members() {
             let setup = &mut self.host(id).setup;
-            setup.engine.max_held_bytes = EngineConfig::default().max_held_bytes;
+            setup.config.catch_up_bytes = Config::default().catch_up_bytes;
             setup.chunk_bytes = 64 << 10;
             self.kill(id);
         }
@@ -71,7 +71,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns whether this is a voter that can lose its volume, and then find its peers again.
     fn is_replaceable(&self, id: u64) -> bool {
-        let has_peers = self.recorded_members(id) == Some(&self.checks.members().members);
+        let has_peers = self.has_current_member_file(id);
         self.has_vote(id) && self.can_be_spared(id) && has_peers
     }
 

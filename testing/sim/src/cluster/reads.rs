@@ -6,10 +6,9 @@ use littleraft::Pending;
 use littleraft::error::ReadError;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::{ReadTask, Responder, Wait};
+use littleraft::request::StaleRead;
 
 use super::clients::Operation;
-use super::probe::Probe;
 use super::world::World;
 use crate::clock::MILLI;
 use crate::report::Violation;
@@ -17,59 +16,32 @@ use crate::report::Violation;
 /// The allowance for message and disk latency.
 const SLACK_NANOS: u64 = 100 * MILLI;
 
-/// A pending read that must observe a minimum index.
-pub(super) struct Read {
-    /// The invariant that a wrong answer violates.
-    invariant: &'static str,
-    /// The minimum index that the read must observe.
-    floor: u64,
-    pending: Pending<u64, ReadError>,
-}
-
-struct AppliedIndexRead(Responder<u64, ReadError>);
-
-/// Creates a read that returns the applied index it observes.
-pub(super) fn look<M>() -> (Pending<u64, ReadError>, Box<dyn ReadTask<Probe<M>>>) {
-    let (answer, pending) = Responder::new();
-    (pending, Box::new(AppliedIndexRead(answer)))
-}
-
-impl<M> ReadTask<Probe<M>> for AppliedIndexRead {
-    fn run(self: Box<Self>, _: &Probe<M>, applied: u64) {
-        self.0.send(Ok(applied));
-    }
-    fn fail(self: Box<Self>, error: ReadError) {
-        self.0.send(Err(error));
-    }
-    fn wait(&self) -> &dyn Wait<ReadError> {
-        &self.0
-    }
+/// A pending read, with the minimum index that it must observe.
+pub(super) enum Read {
+    ByToken(u64, Pending<u64, ReadError>),
+    Stale(u64, Pending<StaleRead<()>, ReadError>),
 }
 
 impl Read {
-    /// Creates a read that must observe at least index `floor`.
-    pub(super) fn new<M>(
-        invariant: &'static str,
-        floor: u64,
-    ) -> (Self, Box<dyn ReadTask<Probe<M>>>) {
-        let (pending, task) = look();
-        let read = Self {
-            invariant,
-            floor,
-            pending,
-        };
-        (read, task)
-    }
-
     pub(super) fn is_ready(&self) -> bool {
-        self.pending.is_ready()
+        match self {
+            Self::ByToken(_, pending) => pending.is_ready(),
+            Self::Stale(_, pending) => pending.is_ready(),
+        }
     }
 
     /// Returns the read's coverage label if the read succeeded, `None` if it failed, or a violation
     /// if it observed a state older than its minimum index.
     pub(super) fn ended(self) -> Result<Option<&'static str>, Violation> {
-        let (invariant, floor) = (self.invariant, self.floor);
-        match self.pending.wait() {
+        let (invariant, floor, result) = match self {
+            Self::ByToken(floor, pending) => ("reads by token", floor, pending.wait()),
+            Self::Stale(floor, pending) => (
+                "stale reads",
+                floor,
+                pending.wait().map(|read| read.applied),
+            ),
+        };
+        match result {
             Ok(applied) if applied < floor => {
                 let what =
                     format!("a read observed index {applied}, but must observe at least {floor}");
@@ -81,8 +53,7 @@ impl Read {
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Reads the local state, as `read_stale` does, and checks that the replica does not understate
-    /// its staleness.
+    /// Reads the local state, and checks that the replica does not understate its staleness.
     pub(super) fn read_stale(&mut self, id: u64) {
         // A new leader counts its election as contact with the cluster, but a slow disk may have
         // delayed the election until well after the votes arrived.
@@ -93,8 +64,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(running) = &mut host.running else {
             return;
         };
-        let (read, task) = Read::new("stale reads", running.applied());
-        running.read_stale(task);
+        let floor = running.applied();
         let contact = running.progress().contact;
         let is_alone = running.membership().voters().eq([ReplicaId(id)]);
         let received_at = host.clock.shows(host.received_at);
@@ -106,7 +76,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             );
             self.violate("stale reads", text);
         }
-        self.clients.open.push(Operation::Read(read));
-        self.schedule(id);
+        let pending = self.with_replica(id, |_, replica| replica.read_stale(|_| ()));
+        let read = pending.map(|pending| Operation::Read(Read::Stale(floor, pending)));
+        self.clients.open.extend(read);
     }
 }

@@ -4,15 +4,17 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft::internal::{MemberFile, RepairError, Repairer};
+use littleraft::error::StartError;
+use littleraft::internal::{Corruption, MemberFile, Repairer};
 use littleraft::raw::RawStateMachine;
-use littleraft_core::ReplicaId;
-use littleraft_engine::Corruption;
+use littleraft_core::{Member, ReplicaId};
 
-use super::any_replica::AnyReplica;
 use super::disk::{LOG_DIR, MACHINE_DIR};
-use super::world::{SimEvent, World};
-use crate::clock::MILLI;
+use super::startup::Phase;
+use super::world::World;
+
+/// The inner and the outer copy of the member file.
+const MEMBER_FILES: [&str; 2] = ["/replica/members", "/replica.member"];
 
 /// A repair that has not moved any data aside yet.
 pub(super) struct Repair {
@@ -36,7 +38,27 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Reads the member file of a host, without being affected by its faults.
     pub(super) fn member_file(&self, id: u64) -> Option<MemberFile> {
-        let disk = Arc::new(self.hosts[&id].disk.copy());
+        self.read_member_file(id, &MEMBER_FILES)
+    }
+
+    /// Returns the members that both copies of the member file list.
+    pub(super) fn recorded_members(&self, id: u64) -> Option<Vec<Member>> {
+        let [inner, outer] = MEMBER_FILES.map(|path| self.read_member_file(id, &[path]));
+        Some(
+            inner
+                .filter(|inner| Some(inner) == outer.as_ref())?
+                .members
+                .members,
+        )
+    }
+
+    /// Returns whether the member file lists the committed members.
+    pub(super) fn has_current_member_file(&self, id: u64) -> bool {
+        self.recorded_members(id).as_ref() == Some(&self.checks.members().members)
+    }
+
+    fn read_member_file(&self, id: u64, copies: &[&str]) -> Option<MemberFile> {
+        let disk = Arc::new(self.hosts[&id].disk.copy_files(copies));
         Repairer::on(disk, LOG_DIR).member_file().ok()?
     }
 
@@ -47,32 +69,25 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         identity.is_none_or(|own| (own.cluster, own.replica) != (self.cluster, ReplicaId(id)))
     }
 
-    pub(super) fn begin_repair(&mut self, id: u64, corruption: Corruption) {
-        self.log_event(format!("{id} begins a repair: {corruption:?}"));
-        let running = self.hosts[&id].running.as_ref();
-        self.send_from(id, running.map_or(Vec::new(), AnyReplica::stop_notices));
+    /// Handles a replica that is about to begin a repair.
+    pub(super) fn repairing(&mut self, id: u64, corruption: &Corruption) {
+        if self.process(id).phase == Phase::Member {
+            self.host(id).joiner = None;
+        } else {
+            self.handle_error(id, &corruption.to_string(), true);
+        }
         let repair = Repair {
             started_at: self.now,
             log: self.log_files(id),
             state: self.state_files(id),
         };
         let host = self.host(id);
-        if let Some(running) = host.running.take() {
-            host.node = Some(running.into_node(corruption.stop_reason()));
-            host.joiner = None;
+        if let Some(process) = &mut host.process {
+            (process.phase, process.cluster_of_state) = (Phase::Repairing, None);
+            host.repair = Some(repair);
+            host.start += 1;
+            self.log_event(format!("{id} begins a repair: {corruption:?}"));
         }
-        host.repair = Some(repair);
-        self.continue_repair(id);
-    }
-
-    /// Schedules the next step, and cancels the events of the previous ones.
-    fn continue_repair(&mut self, id: u64) {
-        let host = self.host(id);
-        host.start += 1;
-        host.busy.clear();
-        host.next_deadline = None;
-        let start = host.start;
-        self.at(MILLI, SimEvent::Wake { id, start });
     }
 
     /// Handles a repair that has moved the data aside.
@@ -85,17 +100,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.reach("repair waited more than 30 election timeouts");
         }
         self.log_event(format!("{id}: {what}"));
-        self.continue_repair(id);
+        self.host(id).start += 1;
     }
 
     /// Handles a repair that has failed permanently.
-    pub(super) fn abandon_repair(&mut self, id: u64, error: &RepairError) {
-        if self.hosts[&id].disk.has_failed_operation() {
-            return self.stop_after_disk_failure(id, "its disk failed during a repair");
-        }
+    pub(super) fn abandon_repair(&mut self, id: u64, error: &StartError) {
         self.log_event(format!("{id} cannot be repaired: {error}"));
-        let host = self.host(id);
-        (host.last_error, host.repair) = (error.to_string(), None);
+        self.host(id).last_error = error.to_string();
         if self.disks.is_some() {
             self.check_abandoned(id, error);
         } else if self.lacks_member_file(id) {

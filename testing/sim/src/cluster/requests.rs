@@ -5,13 +5,15 @@ use std::fmt::Debug;
 use littleraft::raw::RawStateMachine;
 
 use super::calls::Call;
+use super::clients::{Operation, QUERY};
 use super::disk_faults::Disks;
+use super::process::each;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn send_request(&mut self) {
-        if !self.injects_faults {
+        if !self.faults.are_active {
             return;
         }
         let ids: Vec<u64> = self
@@ -32,7 +34,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.send_request_to(id);
             }
         }
-        if let Some(id) = self.joiners().last().filter(|id| self.serves_clients(*id))
+        if let Some(id) = self.joiners().last().filter(|id| self.call(*id).is_some())
             && self.random.chance(100)
         {
             self.reach("request submitted to a joining replica");
@@ -48,7 +50,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Schedules a burst of requests from clients that were waiting for a leader.
     pub(super) fn rush_to(&mut self, id: u64) {
-        let clients = u64::from(self.injects_faults) * self.random.below(4);
+        let clients = u64::from(self.faults.are_active) * self.random.below(4);
         for _ in 0..clients {
             let after = self.random.below(5 * MILLI);
             self.at(after, SimEvent::Rush(id));
@@ -58,11 +60,27 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Sends a random client request to this replica, if it is running.
     pub(super) fn send_request_to(&mut self, id: u64) {
         if let Some(call) = self.call(id) {
-            let input = self
-                .clients
-                .send_request(&mut self.random, call, &mut *self.workload);
-            self.give(id, input);
+            self.with_replica(id, |world, replica| {
+                world.clients.send_request(
+                    replica,
+                    &mut world.random,
+                    call,
+                    world.application.workload,
+                )
+            });
+        } else if self.serves_clients(id) && self.random.chance(100) {
+            // A witness serves only leader queries.
+            let query = self.with_process(
+                id,
+                |process| each!(&process.replica, replica => replica.query_leader(QUERY)),
+            );
+            let query = query.map(|query| Operation::Query(self.clients.committed, query));
+            self.clients.open.extend(query);
         }
+    }
+
+    pub(super) fn request_read(&mut self, id: u64) {
+        self.with_replica(id, |world, replica| world.clients.read_newest(replica));
     }
 
     pub(super) fn request_command(&mut self, id: u64) {
@@ -72,9 +90,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn give_command(&mut self, call: Call) {
-        let input = self
-            .clients
-            .request_command(&mut self.random, call, &mut *self.workload);
-        self.give(call.incarnation.id, input);
+        self.with_replica(call.incarnation.id, |world, replica| {
+            world.clients.request_command(
+                replica,
+                &mut world.random,
+                call,
+                world.application.workload,
+            )
+        });
     }
 }

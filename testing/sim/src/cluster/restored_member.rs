@@ -76,6 +76,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     fn drop_messages_from(&mut self, id: u64) {
         self.break_down(id, Fault::Kill);
         let is_its = |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
-        self.due.retain(|_, due| !is_its(due));
+        self.queue.cancel(is_its);
     }
 }

@@ -1,288 +1,200 @@
-//! Schedules and runs the components of running replicas, and handles their stops.
+//! Polls each woken task after a random delay, which also varies the order of the tasks.
 
 use std::fmt::Debug;
+use std::mem;
 
-use littleraft::error::StopReason;
-use littleraft::membership::ReplicaId;
+use littleraft::internal::TaskKind;
 use littleraft::raw::RawStateMachine;
-use littleraft::status::State;
-use littleraft_engine::{Corruption, EngineInput};
 
-use super::checks::Step;
-use super::host::{Host, time};
-use super::probe::Probe;
-use super::replica::Part;
+use super::recorder::Record;
+use super::startup::Phase;
 use super::world::{SimEvent, World};
 use crate::clock::{MICRO, MILLI};
+use crate::executor::TaskId;
+
+/// The maximum time until a woken thread runs.
+const WAKEUP_MAX: u64 = 30 * MICRO;
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
-    /// Signals that a replica's deadline has passed.
-    pub(super) fn wake(&mut self, id: u64) {
-        let running = self
-            .hosts
-            .get_mut(&id)
-            .and_then(|host| host.running.as_mut());
-        if let Some(running) = running {
-            running.wake();
-            self.schedule(id);
-        } else {
-            self.advance(id, None);
-        }
-    }
-
-    pub(super) fn give(&mut self, id: u64, input: EngineInput<Probe<M>>) {
-        let running = self
-            .hosts
-            .get_mut(&id)
-            .and_then(|host| host.running.as_mut());
-        if let Some(running) = running {
-            running.give(input);
-            self.schedule(id);
-        } else if self.hosts.get(&id).is_some_and(Host::is_joining) {
-            self.advance(id, Some(input));
-        }
-    }
-
-    /// Schedules the next work item of each of a replica's components.
+    /// Schedules the woken tasks and the next timer of a host's process, if it has one.
     pub(super) fn schedule(&mut self, id: u64) {
-        let Some(host) = self.hosts.get_mut(&id) else {
-            return;
-        };
-        let Some(running) = &host.running else {
-            return;
-        };
-        let slow = if host.is_slow { 40 } else { 1 };
-        let environment = self.environment;
-        // Limit the transfer rate only during the fault phase. At a low rate, the log may be
-        // compacted past each snapshot before its transfer completes.
-        let pause = if self.injects_faults && self.disks.is_none() {
-            host.setup.piece_pause_max
-        } else {
-            MILLI
-        };
-        let store_max = if running.is_reading() {
-            environment.read_max
-        } else {
-            slow * MILLI
-        };
-        let apply_max = if host.is_slow && host.setup.has_slow_machine {
-            200 * MILLI
-        } else {
-            slow * 200 * MICRO
-        };
-        let mut todo = Vec::new();
-        for (part, most) in [
-            (Part::Core, 30 * MICRO),
-            (Part::Log, slow * environment.flush_max),
-            (Part::Store, store_max),
-            (Part::Applier, apply_max),
-            (Part::Saver, slow * 5 * MILLI),
-            (Part::Sender, pause),
-        ] {
-            if running.has_work(part) && host.busy.insert(part) {
-                let delay = host.degradation.map_or(0, |degradation| {
-                    degradation.work_delay(part, self.now, &mut self.random)
-                });
-                todo.push((
-                    delay + environment.some(&mut self.random, MICRO, most),
-                    SimEvent::Run {
-                        id,
-                        start: host.start,
-                        part,
-                    },
-                ));
-            }
-        }
-        let wake = running
-            .deadline()
-            .and_then(|deadline| host.clock.reaches(deadline));
-        let earlier =
-            wake.filter(|wake| host.next_deadline.is_none_or(|scheduled| *wake < scheduled));
-        // A busy engine needs no wake-up event, because it checks its deadline each time it runs.
-        if let Some(wake) = earlier.filter(|_| !host.busy.contains(&Part::Core)) {
-            host.next_deadline = Some(wake);
-            todo.push((
-                wake.saturating_sub(self.now),
-                SimEvent::Wake {
-                    id,
-                    start: host.start,
-                },
-            ));
-        }
-        todo.into_iter()
-            .for_each(|(after, due)| self.at(after, due));
-    }
-
-    pub(super) fn run_part(&mut self, id: u64, start: u64, part: Part) {
         let now = self.now;
-        let Some(host) = self.hosts.get_mut(&id) else {
+        let Some(process) = self.host(id).process_at(now) else {
             return;
         };
-        if host.start != start {
-            return;
+        let start = process.start;
+        for task in mem::take(&mut process.log_reads.released) {
+            self.at(0, SimEvent::Run { id, start, task });
         }
-        host.busy.remove(&part);
-        let now = time(now, host);
-        let Some(running) = &mut host.running else {
-            return;
-        };
-        running.set_machine_slow(host.is_slow && host.setup.has_slow_machine);
-        let output = match running.run(part, now, &mut self.random) {
-            Ok(output) => output,
-            Err(reason) => return self.failed(id, &reason),
-        };
-        if let Some(leader) = output.deserted {
-            let text =
-                format!("{id} started a campaign despite recent contact with its leader {leader}");
-            return self.violate("no disruptive campaigns", text);
+        while let Some(task) = self.process(id).executor.take_woken() {
+            let delay = self.task_delay(id, task);
+            self.at(delay, SimEvent::Run { id, start, task });
         }
-        let (cluster, progress) = (running.raft().config().cluster, running.progress());
-        let checks = if cluster == self.cluster {
-            Some(&mut self.checks)
-        } else {
-            self.bootstrap.candidates.get_mut(&cluster)
-        };
-        let step = Step {
-            now: self.now,
-            id: ReplicaId(id),
-            raft: running.raft(),
-            sends: &output.messages,
-            write: output.write.as_ref(),
-        };
-        let checked = match (checks.filter(|_| !self.ledger.open().is_closed), part) {
-            (Some(checks), Part::Core) => checks.stepped(&step),
-            (Some(checks), Part::Log) => checks.flushed(step.id, step.sends),
-            _ => Ok(()),
-        };
-        if let Err(violation) = checked {
-            return self.violate(violation.invariant, violation.what);
-        }
-        if progress.state == State::Leader {
-            self.check_first_commit(id);
-        }
-        let is_stopping = output.stop == Some(StopReason::Requested);
-        if let Some(reason) = output.stop.filter(|_| !is_stopping) {
-            return self.ended(id, &reason);
-        }
-        if progress.state == State::Leader && cluster == self.cluster {
-            self.leads(id, progress.term);
-            self.schedule_change_partition(id);
-        }
-        if part == Part::Core {
-            self.observe_volume(id);
-        }
-        self.pause_in_round(id, &output.messages);
-        self.send_from(id, output.messages);
-        if output.record_members && !is_stopping {
-            self.record_members(id);
-        }
-        if is_stopping && self.injects_faults {
-            self.at(0, SimEvent::Stop { id, start });
-        }
-        self.schedule(id);
-        let counted = output.noted.into_iter().chain(output.reached);
-        counted.for_each(|what| self.reach(what));
-        if output.begins_snapshot {
-            let after = self.random.between(MILLI, 100 * MILLI);
-            self.at(after, SimEvent::Interrupt(id));
+        self.schedule_timer(id);
+        if self.random.chance(20) {
+            self.check_wakeups(id);
         }
     }
 
-    /// Handles a stop requested by the replica's engine.
-    pub(super) fn ended(&mut self, id: u64, reason: &StopReason) {
-        if self.is_corrupted(id) && Corruption::of(reason).is_some() {
-            self.reach("unreadable old data led to a repair");
-            return self.failed(id, reason);
-        }
-        let is_removed = *reason == StopReason::Removed;
-        if is_removed && self.got_forged_removal.remove(&id) {
-            self.reach("replica stopped by a forged removal notice");
-            return self.kill(id);
-        }
-        let is_replaced = *reason == StopReason::Replaced;
-        if is_removed || is_replaced {
-            self.check_removal(id);
-        }
-        self.record_stop(id, reason);
-        let host = self.host(id);
-        (host.running, host.last_error) = (None, reason.to_string());
-        self.log_event(format!("{id} stops: {reason}"));
-        if self.disks.is_some() {
-            self.check_stop(id, reason);
-        } else if is_removed {
-            self.host(id).is_gone = true;
-            self.reach("replica removed");
-        } else if is_replaced {
-            // A delayed claim has displaced it while it was a silent replacement.
-            self.log_event(format!("the operator wipes {id}"));
-            self.wipe_volume(id);
-        } else {
-            self.violate(
-                "no unexpected stops",
-                format!("replica {id} stopped: {reason}"),
+    fn schedule_timer(&mut self, id: u64) {
+        let (clock, process) = (self.hosts[&id].clock, self.process(id));
+        let deadline = process.executor.deadline();
+        if let Some(at) = deadline.and_then(|deadline| clock.reaches(deadline))
+            && process.wake_at.is_none_or(|scheduled| at < scheduled)
+        {
+            process.wake_at = Some(at);
+            let start = process.start;
+            self.at(
+                at.saturating_sub(self.now).max(1),
+                SimEvent::Wake { id, start },
             );
         }
     }
 
-    /// Checks that the cluster has removed the data directory of a replica that stops as removed.
-    fn check_removal(&self, id: u64) {
-        let running = self.hosts[&id].running.as_ref();
-        let config = running.expect("replica should be running").raft().config();
-        if config.cluster == self.cluster && !self.checks.has_removed(config.id) {
-            let text = format!("replica {id} stopped as removed, but no such change is committed");
-            self.violate("no unexpected stops", text);
+    /// Returns the time that a task's next poll stands for.
+    fn task_delay(&mut self, id: u64, task: TaskId) -> u64 {
+        let process = self.process(id);
+        let has_read = task.kind == TaskKind::ReadLog && process.log_reads.woken(task);
+        let kind = match task.kind {
+            // These workers take their work at once, so that later work has to wait for it.
+            TaskKind::Apply if !process.is_applying => TaskKind::Raft,
+            TaskKind::Log if !process.is_syncing => TaskKind::Raft,
+            kind => kind,
+        };
+        let max = if has_read {
+            self.environment.read_max
+        } else {
+            self.max_delay(id, kind)
+        };
+        let degradation = self.hosts[&id].degradation;
+        let extra = degradation.map_or(0, |slow| slow.work_delay(kind, self.now, &mut self.random));
+        extra + self.environment.some(&mut self.random, MICRO, max)
+    }
+
+    fn max_delay(&self, id: u64, kind: TaskKind) -> u64 {
+        let host = &self.hosts[&id];
+        let factor = if host.is_slow { 40 } else { 1 };
+        // Limit the transfer rate only during the fault phase. At a low rate, the log may be
+        // compacted past each snapshot before its transfer completes.
+        let limits_rate = self.faults.are_active && self.disks.is_none();
+        match kind {
+            TaskKind::Raft => WAKEUP_MAX,
+            TaskKind::Log => factor * self.environment.flush_max,
+            TaskKind::Apply if host.has_slow_machine() => 200 * MILLI,
+            TaskKind::Apply => factor * 200 * MICRO,
+            TaskKind::SaveSnapshot => factor * 5 * MILLI,
+            TaskKind::ReadSnapshot | TaskKind::ReceiveSnapshot if limits_rate => {
+                factor * MILLI + host.setup.chunk_pause_max
+            }
+            _ => factor * MILLI,
         }
     }
 
-    /// Lets a stopping replica record the reason next to its log.
-    pub(super) fn record_stop(&mut self, id: u64, reason: &StopReason) {
-        if let Some(running) = &self.hosts[&id].running {
-            running.status().engine_stopped(reason.clone());
-            self.stop_marker(id).record(reason);
+    /// Polls a task that has not been woken. If that has any effect, it has lost a wakeup.
+    fn check_wakeups(&mut self, id: u64) {
+        let idle = Vec::from_iter(self.process(id).executor.idle());
+        if idle.is_empty() {
+            return;
         }
-        self.record_members(id);
+        let (task, operations) = (self.random.pick(&idle), self.hosts[&id].disk.operations());
+        let process = self.process(id);
+        if process.executor.poll(task).is_ready()
+            || process.executor.take_woken().is_some()
+            || !process.recorder.take().is_empty()
+            || self.hosts[&id].disk.operations() != operations
+        {
+            let text = format!(
+                "the {:?} task of {id} had work, but was not woken",
+                task.kind
+            );
+            self.violate("no lost wakeups", text);
+        }
     }
 
-    /// Handles a replica that stopped with an error. The stop is a violation unless it was caused
-    /// by a disk failure or corruption.
-    fn failed(&mut self, id: u64, reason: &StopReason) {
-        match reason {
-            _ if self.disks.is_none() || self.hosts[&id].disk.has_failed_operation() => {}
-            StopReason::Diverged { .. } => self.note_divergence(id, reason),
+    /// Fires the timers that are due.
+    pub(super) fn wake(&mut self, id: u64) {
+        let now = self.now;
+        self.process(id).wake_at.take_if(|at| *at <= now);
+        self.schedule(id);
+    }
+
+    /// Polls a task, and handles everything that it has done.
+    pub(super) fn run_task(&mut self, id: u64, task: TaskId) {
+        if self.process(id).phase != Phase::Member {
+            return self.advance(id, task);
+        }
+        if task.kind == TaskKind::ReadLog && !self.admit_read(id, task) {
+            return;
+        }
+        for record in self.poll(id, task) {
+            self.handle_record(id, record);
+        }
+        match task.kind {
+            TaskKind::Apply => self.note_interruption(id, task),
+            TaskKind::MemberFile => self.check_old_data(id),
             _ => {}
         }
-        self.handle_error(id, &reason.to_string(), Corruption::of(reason));
     }
 
-    /// Like `failed`, with the corruption that was `found`, if any.
-    pub(super) fn handle_error(&mut self, id: u64, error: &str, found: Option<Corruption>) {
-        match self.hosts[&id].disk.has_failed_operation() {
-            true => self.stop_after_disk_failure(id, error),
-            false if self.is_corrupted(id) => self.found_corruption(id, error, found),
-            false => self.violate(
-                "no unexpected stops",
-                format!("replica {id} stopped: {error}"),
-            ),
+    fn admit_read(&mut self, id: u64, task: TaskId) -> bool {
+        let host = self.host(id);
+        let member = host.process.as_mut().zip(host.running.as_ref());
+        member.is_none_or(|(process, running)| process.log_reads.admit(task, running.raft()))
+    }
+
+    pub(super) fn poll(&mut self, id: u64, task: TaskId) -> Vec<Record> {
+        let (now, host) = (self.now, self.host(id));
+        let slowness = if host.has_slow_machine() { 700 } else { 50 };
+        let process = host.process_at(now).expect("host should have a process");
+        match task.kind {
+            TaskKind::Apply => {
+                process.is_applying = false;
+                process.executor.set_slowness(slowness);
+            }
+            TaskKind::Log => process.is_syncing = false,
+            _ => {}
+        }
+        let _ = process.executor.poll(task);
+        process.recorder.take()
+    }
+
+    /// Handles an action of a process, unless an earlier one has ended that process.
+    pub(super) fn handle_record(&mut self, id: u64, record: Record) {
+        let host = self.host(id);
+        let Some(process) = &mut host.process else {
+            return;
+        };
+        match record {
+            Record::Opening => self.opening(id),
+            Record::Started(raft, injector) => self.started(id, raft, injector),
+            Record::Step(raft, outputs) => self.stepped(id, raft, outputs),
+            Record::Syncing => process.is_syncing = true,
+            Record::Applying => process.is_applying = true,
+            Record::LogFull => self.reach("write blocked by a full disk"),
+            Record::Read(index) => {
+                let running = host.running.as_ref();
+                if running.is_some_and(|running| running.interrupted_at == Some(index)) {
+                    self.reach("slow batch split for a read");
+                }
+            }
+            Record::Sent(outbox) => self.sent_between_steps(id, outbox),
+            Record::Stopping(reason) => self.stopping(id, &reason),
+            Record::Repairing(corruption) => self.repairing(id, &corruption),
+            Record::Ended(error) => self.ended(id, &error),
         }
     }
 
-    fn leads(&mut self, id: u64, term: u64) {
-        match self.leaders.insert(term, id) {
-            Some(other) if other != id => {
-                let text = format!("replicas {other} and {id} are both leader of term {term}");
-                self.violate("election safety", text);
-            }
-            Some(_) => {}
-            None => {
-                self.reach("leader elected");
-                self.log_event(format!("{id} becomes leader of term {term}"));
-                if self.now < self.strand_until {
-                    let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
-                    let after = self.random.below(most);
-                    self.at(after, SimEvent::Strand(id));
-                }
-                self.rush_to(id);
-            }
+    /// Detects that the applier has yielded in the middle of a batch, by waking itself.
+    fn note_interruption(&mut self, id: u64, applier: TaskId) {
+        let process = self.process(id);
+        let has_yielded =
+            !process.is_applying && process.executor.woken().any(|task| task == applier);
+        process.is_applying |= has_yielded;
+        if let Some(running) = &mut self.host(id).running {
+            running.interrupted_at = has_yielded.then(|| running.applied());
+        }
+        if has_yielded {
+            self.reach("batch interrupted");
         }
     }
 }

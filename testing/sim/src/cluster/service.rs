@@ -23,7 +23,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if members.is_empty() {
             return Ok(());
         }
-        let (before, data_loss) = (self.clients.counts, self.data_loss.clone());
+        let (before, data_loss) = (self.clients.counts, self.faults.data_loss.clone());
         for _ in 0..COMMANDS {
             let id = self.random.pick(&members);
             self.request_command(id);
@@ -31,7 +31,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.pass(after)?;
         }
         self.pass(2 * SECOND)?;
-        if self.data_loss != data_loss {
+        if self.faults.data_loss != data_loss {
             // The commands have revealed latent corruption, so a fault was still active.
             self.settle()?;
             return self.serve_all();
@@ -55,13 +55,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that the timer of the leader's state machine is not overdue.
     pub(super) fn check_timer(&mut self) -> Result<(), Violation> {
-        let Some(host) = self.leader().map(|id| &self.hosts[&id]) else {
+        let Some(leader) = self.leader() else {
             return Ok(());
         };
-        let leader = host.running.as_ref().expect("leader should be running");
-        let time = host.clock.shows(self.now).wrapping_add(leader.time_ahead());
+        let time = self.cluster_time(leader);
         let limit = UNIX_EPOCH + Duration::from_nanos(time.saturating_sub(SECOND));
-        let deadline = leader.machine().and_then(M::next_deadline);
+        let machine = self.member(leader).machine();
+        let deadline = machine.and_then(|machine| machine.lock().next_deadline());
         // `on_timer` may leave the deadline in the past, in which case it is called repeatedly.
         let has_fired = self.now < self.ledger.open().timer_fired_at + SECOND;
         let is_on_time = has_fired || deadline.is_none_or(|deadline| deadline >= limit);

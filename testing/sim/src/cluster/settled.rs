@@ -6,8 +6,8 @@ use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 
-use super::any_replica::AnyReplica;
 use super::lost_data::DataLoss;
+use super::running::Running;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
@@ -25,7 +25,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .filter_map(|replica| replica.running.as_ref());
         // Replicas left over from before a quorum-loss recovery may have higher terms.
         let ours = running.filter(|replica| replica.raft().config().cluster == self.cluster);
-        let ours: Vec<_> = ours.map(AnyReplica::raft).collect();
+        let ours: Vec<_> = ours.map(Running::raft).collect();
         let leaders = ours
             .iter()
             .filter(|replica| replica.state() == State::Leader);
@@ -72,7 +72,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .collect()
     }
 
-    pub(super) fn members_running(&self) -> impl Iterator<Item = &AnyReplica<M>> {
+    pub(super) fn members_running(&self) -> impl Iterator<Item = &Running<M>> {
         let members = self.members();
         let hosts = self.hosts.iter();
         let hosts = hosts.filter(move |(id, _)| members.contains(id));
@@ -84,18 +84,21 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// lost.
     pub(super) fn stop_unknown_peers(&mut self) {
         let members = self.members();
-        if members.is_empty() || !self.is_unchanging() {
+        if members.is_empty() || !self.operator.is_quiet(self.now) {
             return;
         }
         let mut to_start = Vec::new();
         for (id, host) in &mut self.hosts {
-            let is_joining = self.data_loss == Some(DataLoss::Replaced(*id));
+            let is_joining = self.faults.data_loss == Some(DataLoss::Replaced(*id));
             if !members.contains(id) && !is_joining {
                 host.halt();
                 host.is_gone = true;
             }
             // A delayed join request has added the replica again after its removal.
-            if members.contains(id) && host.is_gone && self.data_loss != Some(DataLoss::Lost(*id)) {
+            if members.contains(id)
+                && host.is_gone
+                && self.faults.data_loss != Some(DataLoss::Lost(*id))
+            {
                 host.is_gone = false;
                 to_start.push(*id);
             }
@@ -107,19 +110,19 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that all members have the same state.
     pub(super) fn check_digests(&self) {
-        let states = Vec::from_iter(self.members_running().filter_map(AnyReplica::machine));
+        let machines = Vec::from_iter(self.members_running().filter_map(Running::machine));
+        let states = Vec::from_iter(machines.iter().map(|machine| machine.lock()));
         if self
+            .application
             .is_same
-            .is_some_and(|is_same| states.iter().any(|it| !is_same(states[0], it)))
+            .is_some_and(|is_same| states.iter().any(|state| !is_same(&states[0], state)))
         {
             let text = "all members applied the same entries, but their states differ, so the state \
                         machine is not deterministic or its snapshots are incomplete";
             self.violate("state machine safety", text.into());
         }
-        let digests: Vec<_> = self
-            .members_running()
-            .filter_map(AnyReplica::digest)
-            .collect();
+        drop(states);
+        let digests = Vec::from_iter(machines.iter().filter_map(|machine| machine.digest()));
         if digests.iter().any(|digest| *digest != digests[0]) {
             let text = format!(
                 "all members applied the same entries, but their digests differ: {digests:x?}"
@@ -144,26 +147,26 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn unsettled(&self) -> String {
-        if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.data_loss {
+        if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = self.faults.data_loss {
             return format!("replica {id} has not been removed or promoted yet");
         }
-        if let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.data_loss {
+        if let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.faults.data_loss {
             let error = &self.hosts[&id].last_error;
             return format!("replica {id} has not been repaired: {error}");
         }
-        if !self.clients.open.is_empty() || !self.changes.is_empty() {
-            let (operations, changes) = (self.clients.open.len(), self.changes.len());
+        if !self.clients.open.is_empty() || !self.operator.changes.is_empty() {
+            let (operations, changes) = (self.clients.open.len(), self.operator.changes.len());
             return format!(
                 "{operations} operations and {changes} membership changes are still pending"
             );
         }
-        if !self.joins.is_empty() {
+        if !self.operator.joins.is_empty() {
             return "a new replica is still waiting to join".into();
         }
         if let Some(id) = self.misplaced() {
             return format!("the address of replica {id} has not been updated");
         }
-        if !self.transfers.is_empty() {
+        if !self.operator.transfers.is_empty() {
             return "a leadership transfer is still pending".into();
         }
         let is_down = |id: &u64| self.hosts[id].running.is_none();

@@ -138,8 +138,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Runs one seed.
     pub fn run(&mut self, seed: u64) -> Report {
         let mut world = World::new(seed, &self.options, &*self.make, &mut *self.workload);
-        world.finder.clone_from(&self.finder);
-        world.is_same = self.is_same;
+        world.application.finder.clone_from(&self.finder);
+        world.application.is_same = self.is_same;
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
             world.run(self.options.fault_ms * MILLI)

@@ -4,8 +4,6 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::raw::RawStateMachine;
-use littleraft_core::Input;
-use littleraft_engine::EngineInput;
 
 use super::degradation::Degradation;
 use super::fault::Fault;
@@ -26,7 +24,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         // Earlier faults may have left the members with different timeouts.
         for id in self.members() {
-            self.give(id, EngineInput::Raft(Input::SetTiming(self.timing)));
+            self.set_own_timing(id, self.settings.timing);
         }
         self.reach(Fault::Degraded.name());
         let degradation = Degradation::generate(self.election_nanos(), &mut self.random);
@@ -39,7 +37,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         };
         // With clock drift, one member's pings can repeatedly fall just before the common pause, so
         // that only its round trips include that pause.
-        let is_uniform = self.drift == 0 || !matches!(degradation, Degradation::Throttled(_));
+        let is_uniform =
+            self.settings.drift == 0 || !matches!(degradation, Degradation::Throttled(_));
         if may_keep_leader || (self.random.chance(400) && is_uniform) {
             self.degrade(&self.members(), degradation);
             self.check_no_election(PERIOD)?;

@@ -53,7 +53,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     }
 
     pub(super) fn slow_down_links(&mut self) -> Limits {
-        let limits = self.links.insert(Links::generate(&mut self.random)).limits;
+        let limits = self
+            .network
+            .links
+            .insert(Links::generate(&mut self.random))
+            .limits;
         self.log_event(format!("the links slow down: {limits:?}"));
         self.reach(Fault::SlowLinks.name());
         limits
@@ -75,7 +79,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         match fault {
             Some(fault) => self.break_down(leader, fault),
             None => {
-                self.links.as_mut().expect("links should be slow").blackhole = Some(leader);
+                self.network
+                    .links
+                    .as_mut()
+                    .expect("links should be slow")
+                    .blackhole = Some(leader);
                 self.reach("leader can send only small messages");
             }
         }

@@ -15,8 +15,6 @@ use crate::random::hash;
 pub(super) struct SimStager(pub(super) SimDisk);
 
 impl Stager for SimStager {
-    /// This runs on another thread, but stays deterministic because it uses the disk only after the
-    /// end of the stream, when the simulator's thread is waiting for it.
     fn stage(&self, position: LogId, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;

@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::mem;
 
+use littleraft::internal::TaskKind;
 use littleraft::raw::RawStateMachine;
 
-use super::replica::Part;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
 
@@ -20,8 +20,9 @@ pub(super) struct Stall {
 impl Stall {
     fn holds_up(&self, due: &SimEvent) -> bool {
         let needs_disk = match due {
-            SimEvent::Run { part, .. } => !matches!(part, Part::Core | Part::Sender),
-            SimEvent::Stop { .. } => true,
+            SimEvent::Run { task, .. } => {
+                !matches!(task.kind, TaskKind::Raft | TaskKind::ReadSnapshot)
+            }
             _ => false,
         };
         self.is_paused || self.disk_hangs && needs_disk
@@ -36,7 +37,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Returns the event if it can run now, and defers it otherwise.
     pub(super) fn unless_held_up(&mut self, due: SimEvent) -> Option<SimEvent> {
         let id = match &due {
-            SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } | SimEvent::Stop { id, .. } => *id,
+            SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } => *id,
             SimEvent::Unreachable { id, .. } | SimEvent::Crashed { id, .. } => *id,
             SimEvent::Arrive(to, _) => *to,
             _ => return Some(due),

@@ -1,57 +1,38 @@
-//! The steps of a replica that has no engine, and the faults injected into them.
+//! The steps of a replica that is not running as a member, and the faults injected into them.
 
 use std::fmt::Debug;
 use std::io;
 
 use littleraft::error::StartError;
-use littleraft::internal::{MemberFileWriter, Step};
-use littleraft::raw::RawStateMachine;
-use littleraft_core::Input;
-use littleraft_core::join::{JoinOutcome, JoinRejection};
-use littleraft_core::message::Body;
-use littleraft_engine::raw::Kind;
-use littleraft_engine::{Corruption, EngineInput};
+use littleraft::internal::{Corruption, Injector, persisted_meta};
+use littleraft::raw::{Kind, RawStateMachine};
+use littleraft_core::join::JoinRejection;
+use littleraft_core::{Raft, SnapshotMeta};
 
-use super::any_replica::AnyReplica;
 use super::disk::Failure;
 use super::fault::Fault;
 use super::ledger::Incarnation;
-use super::node::{Advanced, AnyNode, SimHost};
 use super::probe::Probe;
+use super::recorder::Record;
+use super::running::Running;
 use super::stall::Stall;
 use super::world::{SimEvent, World};
 use crate::clock::MILLI;
-use crate::random::Random;
+use crate::executor::TaskId;
 
-/// What a node does in its next step.
+/// What a replica does when it is next polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// It checks whether it may start.
+    Created,
     Opening,
     /// It keeps waiting, unless it is the founder and creates the cluster.
     Waiting,
     /// It receives a reply that accepts a data directory.
     Entering,
     Repairing,
-}
-
-impl Phase {
-    fn of<M: RawStateMachine<Response: Debug>>(
-        node: &AnyNode<M>,
-        input: Option<&EngineInput<Probe<M>>>,
-    ) -> Self {
-        let body = match input {
-            Some(EngineInput::Raft(Input::Message(message))) => Some(&message.body),
-            _ => None,
-        };
-        match body {
-            _ if node.corruption().is_some() => Self::Repairing,
-            _ if node.deadline().is_none() => Self::Opening,
-            Some(Body::JoinReply(reply)) if matches!(reply.outcome, JoinOutcome::Accepted(_)) => {
-                Self::Entering
-            }
-            _ => Self::Waiting,
-        }
-    }
+    /// It runs as a member, or waits for the workers of that member.
+    Member,
 }
 
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
@@ -67,12 +48,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        if host.running.is_some() || host.node.is_some() || host.is_gone {
+        if host.process.is_some() || host.is_gone {
             return;
         }
         host.start += 1;
-        host.busy.clear();
-        (host.next_deadline, host.joiner, host.repair) = (None, None, None);
+        (host.joiner, host.repair) = (None, None);
         host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
         let former = self
@@ -80,103 +60,100 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             .map(|file| file.members)
             .unwrap_or_default();
         self.host(id).former_members = former.ids().map(|member| member.replica.0).collect();
-        self.host(id).node = Some(self.new_node(id));
-        self.advance(id, None);
+        self.host(id).process = Some(self.new_process(id));
+        while let Some(process) = &mut self.host(id).process
+            && matches!(process.phase, Phase::Created | Phase::Opening)
+            && let Some(task) = process.executor.take_woken()
+        {
+            self.advance(id, task);
+        }
+        self.schedule(id);
         if self.hosts[&id].setup.initializes {
             self.initialize(id);
         }
     }
 
-    /// Lets a node without an engine take its next steps. The power may fail at any disk operation.
-    pub(super) fn advance(&mut self, id: u64, input: Option<EngineInput<Probe<M>>>) {
-        let Some(node) = self.host(id).node.take() else {
-            return;
-        };
-        let (phase, state) = (Phase::of(&node, input.as_ref()), node.cluster_of_state());
+    /// Polls a replica that is not running as a member. The power may fail at any disk operation.
+    pub(super) fn advance(&mut self, id: u64, task: TaskId) {
         self.note_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
         self.hosts[&id]
             .durable
             .allow_compaction(self.is_corrupted(id));
-        let operations = self.hosts[&id].disk.operations();
-        let mut host = SimHost {
-            random: Random::new(self.random.next()),
-            world: self,
-            id,
-            outbox: Vec::new(),
-        };
-        let advanced = node.advance(&mut host, input);
-        for (address, message) in host.outbox {
-            self.note_join_message(id, &message, state.is_some());
-            if let Some(to) = self.recipient(&address, &message) {
-                self.send(id, to, message);
+        let (phase, operations) = (self.process(id).phase, self.hosts[&id].disk.operations());
+        if phase == Phase::Opening && !self.hosts[&id].setup.is_witness {
+            self.open_machine(id);
+        }
+        let has_state = self.process(id).cluster_of_state.is_some();
+        let mut records = self.poll(id, task).into_iter().peekable();
+        if let Some(Record::Sent(outbox)) =
+            records.next_if(|first| matches!(first, Record::Sent(_)))
+        {
+            for message in &outbox.messages {
+                self.note_join_message(id, message, has_state);
             }
+            self.send_from(id, outbox);
         }
         // The power may have failed even if the replica did not detect it.
         let has_power = self.hosts[&id].disk.cancel_power_failure();
         self.note_failed_reads(id, "read error during startup");
         if self.hosts[&id].disk.operations() != operations {
             self.check_moved_data(id);
-            self.check_entry(id, phase, state.is_some());
+            self.check_entry(id, phase, has_state);
         }
-        match advanced {
-            Advanced::Started(running, writer) if has_power => self.started(id, running, writer),
-            Advanced::NotStarted(node, step) if has_power => self.stepped(id, node, step),
-            advanced => {
-                drop(advanced);
-                self.reach(match phase {
-                    Phase::Opening => "power failure during startup",
-                    Phase::Waiting if self.imports(id) => "power failure during an import",
-                    Phase::Waiting => "power failure during a bootstrap",
-                    Phase::Entering => "power failure while entering a cluster",
-                    Phase::Repairing => "power failure during a repair",
-                });
-                self.stop_after_disk_failure(id, "simulated power failure");
-            }
+        if !has_power {
+            self.lose_power_in(id, phase);
+        } else if records.peek().is_none() {
+            self.wait(id);
+        } else {
+            records.for_each(|record| self.handle_record(id, record));
+            self.check_old_data(id);
         }
     }
 
-    /// Handles a step that has started no engine.
-    fn stepped(&mut self, id: u64, node: AnyNode<M>, step: Step) {
-        match step {
-            Step::Failed(error) => {
-                drop(node);
-                self.failed_to_start(id, &error);
-            }
-            Step::Abandoned(error, _) => {
-                drop(node);
-                self.abandon_repair(id, &error);
-            }
-            Step::FoundCorruption => {
-                let found = node.corruption().cloned();
-                let found = found.expect("node should be repairing");
-                self.host(id).node = Some(node);
-                self.handle_error(id, &found.to_string(), Some(found));
-            }
-            Step::Repaired => {
-                self.host(id).node = Some(node);
-                self.finish_move(id);
-            }
-            Step::Waiting(error) => self.wait(id, node, error.to_string()),
-            Step::Continue | Step::Started => unreachable!("node should have taken all its steps"),
+    fn lose_power_in(&mut self, id: u64, phase: Phase) {
+        self.reach(match phase {
+            _ if self.hosts[&id].repair.is_some() => "power failure during a repair",
+            Phase::Waiting if self.imports(id) => "power failure during an import",
+            Phase::Waiting => "power failure during a bootstrap",
+            Phase::Entering => "power failure while entering a cluster",
+            _ => "power failure during startup",
+        });
+        self.stop_after_disk_failure(id, "simulated power failure");
+    }
+
+    /// Handles a replica that is about to open its data.
+    pub(super) fn opening(&mut self, id: u64) {
+        self.process(id).phase = Phase::Opening;
+        if self.hosts[&id].repair.is_some() {
+            self.finish_move(id);
         }
     }
 
-    /// Schedules the next step of a joining replica, or occasionally interrupts it.
-    fn wait(&mut self, id: u64, node: AnyNode<M>, reason: String) {
-        let (now, host) = (self.now, self.host(id));
-        let deadline = node.deadline().expect("node should be joining");
-        let (is_repairing, start) = (node.corruption().is_some(), host.start);
-        host.node = Some(node);
-        if host.next_deadline.is_none() {
-            let wake = host.clock.reaches(deadline).unwrap_or(now);
-            host.next_deadline = Some(wake);
-            self.at(wake.saturating_sub(now), SimEvent::Wake { id, start });
+    /// Opens the state machine that the replica's factory returns next.
+    fn open_machine(&mut self, id: u64) {
+        let (mut opened, process) = (self.machine(id), self.process(id));
+        if let Ok(probe) = &mut opened {
+            process.machine = probe.share(process.applied_index.clone());
+            let state = persisted_meta(probe, &SnapshotMeta::default()).ok();
+            let state = state.filter(|(state, _)| state.position.index > 0);
+            process.cluster_of_state = state.map(|(state, _)| state.membership.cluster);
         }
+        let opened = opened.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error));
+        process.machines.send(opened).expect("factory should exist");
+    }
+
+    /// Records why a replica has not entered a cluster, and occasionally interrupts it.
+    fn wait(&mut self, id: u64) {
+        let (now, is_repairing) = (self.now, self.hosts[&id].repair.is_some());
+        let process = self.process(id);
+        process.phase = Phase::Waiting;
+        let reason = process.replica.status().joining;
+        let reason = reason.expect("replica should be joining").to_string();
         self.journal
             .detail(now, format_args!("{id} waits: {reason}"));
         self.host(id).last_error = reason;
-        let allows = |fault| self.injects_faults && self.faults.allows(fault);
+        let allows = |fault| self.faults.may_inject(fault);
         if is_repairing && allows(Fault::Wipe) && self.random.chance(20) {
             self.wipe(id);
         } else if allows(Fault::Kill) && self.random.chance(10) {
@@ -190,7 +167,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         }
     }
 
-    fn failed_to_start(&mut self, id: u64, error: &StartError) {
+    pub(super) fn failed_to_start(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = Corruption::of_start(error).is_some();
         let needs_operator = is_corrupt && !self.hosts[&id].setup.heals;
@@ -204,7 +181,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if needs_operator && self.is_corrupted(id) {
-            self.found_corruption(id, &text, None);
+            self.found_corruption(id, &text, false);
         } else if is_misplaced && self.faults.allows(Fault::Members) {
             self.log_event(format!("{id} refuses to start: {text}"));
             self.down(id);
@@ -222,7 +199,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Occasionally schedules a power failure during the next step.
     fn maybe_fail_power(&mut self, id: u64) {
-        let is_allowed = self.injects_faults && self.faults.allows(Fault::PowerCut);
+        let is_allowed = self.faults.may_inject(Fault::PowerCut);
         let permille = if self.hosts[&id].repair.is_some() {
             700
         } else if self.hosts[&id].joiner.is_some() {
@@ -239,7 +216,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Opens the state machine of a host.
     pub(super) fn machine(&self, id: u64) -> io::Result<Probe<M>> {
         let host = &self.hosts[&id];
-        let machine = (self.make)(&host.disk)?;
+        let machine = (self.application.make)(&host.disk)?;
         let is_in_memory = M::Kind::last_persisted(&machine).is_none();
         let incarnation = Incarnation {
             id,
@@ -263,7 +240,10 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         Ok(machine)
     }
 
-    fn started(&mut self, id: u64, running: AnyReplica<M>, writer: Option<MemberFileWriter>) {
+    pub(super) fn started(&mut self, id: u64, raft: Box<Raft>, injector: Injector) {
+        let process = self.process(id);
+        (process.phase, process.cluster) = (Phase::Member, raft.config().cluster);
+        let running = Running::new(process, raft, injector);
         let may_forget = self.may_forget(id);
         let host = self.host(id);
         let (difference, start) = (host.durable.take_difference(), host.start);
@@ -272,7 +252,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             "{id} starts (incarnation {start}, directory {}, cluster {})",
             config.id.directory_id, config.cluster
         );
-        (host.running, host.member_file, host.repair) = (Some(running), writer, None);
+        host.running = Some(running);
         if let Some(what) = difference.filter(|_| !may_forget) {
             self.violate("crash recovery", format!("replica {id}: {what}"));
         }
@@ -280,32 +260,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.begin_checks(id);
         self.check_started(id);
         self.note_start(id);
-        if self.joins.remove(&id).is_some() {
-            self.last_change = self.now;
+        if self.operator.joins.remove(&id).is_some() {
+            self.operator.last_change = self.now;
         }
-        self.wake(id);
-    }
-
-    /// Stops a replica after a disk failure. Unless the power failed, all written data remains in
-    /// the page cache.
-    pub(super) fn stop_after_disk_failure(&mut self, id: u64, error: &str) {
-        self.reach("replica stopped by a disk failure");
-        self.log_event(format!("{id} stops: {error}"));
-        self.down(id);
-        self.note_fault();
-        let disk = &self.hosts[&id].disk;
-        if disk.has_lost_power() {
-            disk.cut_power(&mut self.random);
-        } else {
-            disk.survive_kill();
-        }
-    }
-
-    /// Ends the process of a host, and restarts it later.
-    pub(super) fn down(&mut self, id: u64) {
-        self.host(id).halt();
-        let (environment, random) = (self.environment, &mut self.random);
-        let after = environment.some(random, MILLI, environment.down_max);
-        self.at(after, SimEvent::Start(id));
     }
 }

@@ -11,7 +11,7 @@ use littleraft_wal::Disk;
 use minicbor::{Decode, Encode};
 
 use super::disk::{MACHINE_DIR, SimDisk};
-use super::replica::Setup;
+use super::setup::Setup;
 use crate::random::hash;
 
 const CHECKSUM_BYTES: usize = 8;

@@ -16,18 +16,18 @@ use crate::random::Random;
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Schedules a partition if this leader has started a joint membership change.
     pub(super) fn schedule_change_partition(&mut self, leader: u64) {
-        if !self.injects_faults || !self.faults.allows(Fault::TornChange) {
+        if !self.faults.may_inject(Fault::TornChange) {
             return;
         }
         let running = self.hosts[&leader].running.as_ref();
         let members = running.map(|replica| replica.membership());
         let joint = members.filter(|membership| {
-            membership.is_joint() && membership.version > self.endangered_change
+            membership.is_joint() && membership.version > self.faults.endangered_change
         });
         let Some(version) = joint.map(|joint| joint.version) else {
             return;
         };
-        self.endangered_change = version;
+        self.faults.endangered_change = version;
         let most = self.random.pick(&[MILLI, 5 * MILLI, 20 * MILLI]);
         let after = self.random.below(most);
         self.at(after, SimEvent::TearChange(leader));
@@ -38,7 +38,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         let running = self.hosts[&leader].running.as_ref();
         let raft = running.map(|replica| replica.raft());
         let Some(raft) =
-            raft.filter(|raft| self.injects_faults && raft.settled_membership().is_none())
+            raft.filter(|raft| self.faults.are_active && raft.settled_membership().is_none())
         else {
             return;
         };

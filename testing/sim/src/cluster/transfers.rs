@@ -1,4 +1,4 @@
-//! Leadership transfers and graceful shutdowns.
+//! Leadership transfers.
 
 use std::fmt::Debug;
 
@@ -6,8 +6,8 @@ use littleraft::Pending;
 use littleraft::error::TransferError;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::{EngineInput, Responder, TransferRequest};
 
+use super::process::each;
 use super::world::World;
 
 /// A pending leadership transfer, with the replica that received the request if that is the leader.
@@ -16,27 +16,33 @@ pub(super) type Transfer = (Option<u64>, Pending<ReplicaId, TransferError>);
 impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(super) fn transfer_leadership(&mut self, id: u64) {
-        let (answer, pending) = Responder::new();
         // A leader that has been deposed may learn of its successor before it handles the request.
         let latest = self.leaders.values().next_back();
         let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
-        self.transfers.push((leader, pending));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
         let is_named = !others.is_empty() && self.random.chance(500);
         let to = is_named.then(|| ReplicaId(self.random.pick(&others)));
-        self.give(
+        self.request_transfer(id, to, leader);
+    }
+
+    /// Requests a transfer, which must not report `former` as the successor.
+    pub(super) fn request_transfer(&mut self, id: u64, to: Option<ReplicaId>, former: Option<u64>) {
+        let pending = self.with_process(
             id,
-            EngineInput::TransferLeadership(TransferRequest { to, answer }),
+            |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
         );
+        self.operator
+            .transfers
+            .extend(pending.map(|pending| (former, pending)));
     }
 
     /// Checks all completed transfers. The reported successor must be a different replica that has
     /// actually been leader.
     pub(super) fn poll_transfers(&mut self) {
-        let all = std::mem::take(&mut self.transfers).into_iter();
+        let all = std::mem::take(&mut self.operator.transfers).into_iter();
         let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
-        self.transfers = open;
+        self.operator.transfers = open;
         for (former, pending) in ended {
             let Ok(leader) = pending.wait() else { continue };
             self.reach("leadership transfer completed");
@@ -47,28 +53,6 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 );
                 self.violate("valid leader", text);
             }
-        }
-    }
-
-    /// Completes a graceful shutdown, after any leadership transfer.
-    pub(super) fn stop(&mut self, id: u64, start: u64) {
-        let running = self.hosts[&id].running.as_ref();
-        let Some(running) = running.filter(|_| self.hosts[&id].start == start) else {
-            return;
-        };
-        self.send_from(id, running.stop_notices());
-        let running = self
-            .host(id)
-            .running
-            .take()
-            .expect("replica should be running");
-        match running.stop() {
-            Ok(()) => {
-                self.reach("graceful shutdown completed");
-                self.hosts[&id].disk.survive_kill();
-                self.down(id);
-            }
-            Err(error) => self.handle_error(id, &error, None),
         }
     }
 }

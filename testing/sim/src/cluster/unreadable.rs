@@ -3,9 +3,9 @@
 
 use std::fmt::Debug;
 
+use littleraft::internal::Corruption;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::{Corruption, EngineInput};
 
 use super::disk::SNAPSHOTS_DIR;
 use super::fault::Fault;
@@ -27,7 +27,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return Ok(());
         };
         let members = self.checks.members().clone();
-        if !self.can_be_spared(id) || self.recorded_members(id) != Some(&members.members) {
+        if !self.can_be_spared(id) || !self.has_current_member_file(id) {
             return Ok(());
         }
         let others = members.voters().filter(|voter| *voter != ReplicaId(id));
@@ -42,11 +42,9 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             "{id} cannot read a snapshot while {down:?} are down"
         ));
         self.checks.lose(id);
-        self.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
-        self.give(
-            id,
-            EngineInput::Unreadable(Corruption::State(SNAPSHOTS_DIR.into())),
-        );
+        self.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+        let corruption = Corruption::State(SNAPSHOTS_DIR.into());
+        self.inject(id, |injector| injector.unreadable(corruption));
         self.pass(2 * SECOND)?;
         let has_stopped = self.hosts[&id].running.is_none();
         self.ensure(!(is_needed && has_stopped), "postponed repair", || {
@@ -55,12 +53,13 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
         down.iter().for_each(|id| self.start(*id));
         let deadline = self.now + REPAIR_NANOS;
-        while self.data_loss.is_some() {
+        while self.faults.data_loss.is_some() {
             self.ensure(self.now < deadline, "liveness", || {
                 format!("{id} is not repaired although the others are a majority")
             })?;
             self.pass(100 * MILLI)?;
         }
+        self.reach("unreadable old data led to a repair");
         Ok(())
     }
 }

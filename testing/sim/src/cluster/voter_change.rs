@@ -40,7 +40,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
         let last = self.hosts[&leader].durable.look().last();
         self.propose_change(leader, vec![Change::Remove(ReplicaId(removed))], None);
-        self.step_until(|world| world.changes.is_empty())?;
+        self.step_until(|world| world.operator.changes.is_empty())?;
         let is_removed = self.checks.members().member(ReplicaId(removed)).is_none();
         if removed == failed {
             self.ensure(is_removed, "liveness", || {
@@ -77,7 +77,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Returns the leader if all members are full voters, and the cluster can lose any one of them.
     pub(super) fn leader_of_full_voters(&mut self) -> Result<Option<u64>, Violation> {
-        self.pass((self.last_change + QUIET_NANOS).saturating_sub(self.now))?;
+        self.pass((self.operator.last_change + QUIET_NANOS).saturating_sub(self.now))?;
         let is_spare = |id: &u64| self.can_be_spared(*id) && self.may_lead(*id);
         // The leader has no contact yet with a replica that has just restarted.
         let reaches_all = |id: &u64| {

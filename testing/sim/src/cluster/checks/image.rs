@@ -1,15 +1,13 @@
-//! A model of the log that must be on a replica's disk. [`RecordingStorage`] builds it by
-//! intercepting all writes, so the checks never read the disk.
+//! A model of the log that must be on a replica's disk. It is built by observing all writes,
+//! so the checks never read the disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use littleraft::error::StorageError;
 use littleraft::membership::Membership;
 use littleraft::raw::LogId;
 use littleraft_core::{HardState, Identity, Restored, SnapshotMeta, Write};
-use littleraft_engine::storage::{LogReader, Opened, SnapshotFiles, Space, Storage};
 
 use super::restart::ExpectedContent;
 
@@ -176,6 +174,25 @@ impl Durable {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Compares the log that the replica has opened with the expected one, and adopts it.
+    pub(in crate::cluster) fn opened(&self, restored: &Restored) {
+        let mut log = self.look();
+        self.kept().compare(&log, restored);
+        *log = LogImage::restored(restored);
+    }
+
+    /// Records the start of an append, any part of which may survive a crash.
+    pub(in crate::cluster) fn appending(&self, writes: &[&Write]) {
+        self.kept().begin(writes);
+    }
+
+    /// Records a successful append, which must be durable.
+    pub(in crate::cluster) fn appended(&self, writes: &[&Write]) {
+        self.kept().end();
+        let mut log = self.look();
+        writes.iter().for_each(|write| log.take(write));
+    }
+
     /// Returns the identity with which the replica has tried to enter a cluster, if it has.
     pub(in crate::cluster) fn entered(&self) -> MutexGuard<'_, Option<Identity>> {
         self.entered.lock().unwrap_or_else(PoisonError::into_inner)
@@ -196,48 +213,5 @@ impl Durable {
     pub(in crate::cluster) fn take_difference(&self) -> Option<String> {
         let log = self.look();
         self.kept().take_difference(&log)
-    }
-}
-
-/// A storage wrapper that records all writes. Every successful append must be durable.
-pub(in crate::cluster) struct RecordingStorage<S> {
-    pub(in crate::cluster) storage: S,
-    pub(in crate::cluster) durable: Durable,
-}
-
-impl<S: Storage> Storage for RecordingStorage<S> {
-    fn open(&mut self, new: &Identity) -> Result<Opened, StorageError> {
-        let opened = self.storage.open(new)?;
-        let mut log = self.durable.look();
-        self.durable.kept().compare(&log, &opened.restored);
-        *log = LogImage::restored(&opened.restored);
-        drop(log);
-        Ok(opened)
-    }
-
-    fn set_identity(&mut self, identity: &Identity) -> Result<(), StorageError> {
-        *self.durable.entered() = Some(*identity);
-        self.storage.set_identity(identity)
-    }
-
-    fn append(&mut self, writes: &[Write]) -> Result<Space, StorageError> {
-        self.durable.kept().begin(writes);
-        let space = self.storage.append(writes)?;
-        self.durable.kept().end();
-        let mut durable = self.durable.look();
-        writes.iter().for_each(|write| durable.take(write));
-        Ok(space)
-    }
-
-    fn maintain(&mut self) -> Result<(), StorageError> {
-        self.storage.maintain()
-    }
-
-    fn reader(&self) -> Arc<dyn LogReader> {
-        self.storage.reader()
-    }
-
-    fn snapshots(&self) -> Arc<dyn SnapshotFiles> {
-        self.storage.snapshots()
     }
 }

@@ -25,7 +25,7 @@ use self::committed::Committed;
 use self::coverage_points::CoveragePoints;
 pub(super) use self::coverage_points::SITUATIONS;
 use self::election::Election;
-pub(super) use self::image::{Durable, LogImage, RecordingStorage};
+pub(super) use self::image::{Durable, LogImage};
 use self::leading::Leading;
 use self::matching::Matching;
 use crate::report::Violation;

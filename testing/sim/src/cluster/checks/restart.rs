@@ -29,8 +29,8 @@ pub(super) struct ExpectedContent {
 }
 
 impl ExpectedContent {
-    pub(super) fn begin(&mut self, writes: &[Write]) {
-        self.unfinished = writes.to_vec();
+    pub(super) fn begin(&mut self, writes: &[&Write]) {
+        self.unfinished = writes.iter().copied().cloned().collect();
         for base in writes.iter().filter_map(|write| write.base.as_deref()) {
             self.bases.insert(base.position, base.clone());
         }

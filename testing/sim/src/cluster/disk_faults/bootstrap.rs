@@ -19,7 +19,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(super) fn disturb_bootstrap(&mut self) -> Result<bool, Violation> {
         let (calm, mut faults) = (self.environment, Vec::new());
         self.environment = calm.with_loss();
-        self.faults.0.push(Fault::Loss);
+        self.faults.allowed.0.push(Fault::Loss);
         if self.random.chance(200) {
             self.restart_founder()?;
         }
@@ -28,7 +28,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             faults.extend(self.inject_bootstrap_fault());
         }
         self.environment = calm;
-        self.faults.0.pop();
+        self.faults.allowed.0.pop();
         if !self.await_first_commit()? {
             self.check_stuck_bootstrap(&faults)?;
             self.bootstrap_again()?;
@@ -41,7 +41,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     /// Kills all members while a reply to the founder is in flight, and restarts the founder first.
     fn restart_founder(&mut self) -> Result<(), Violation> {
         let is_reply = |due: &SimEvent| matches!(due, SimEvent::Arrive(1, message) if matches!(message.body, Body::JoinReply(_)));
-        if self.step_until(|world| world.due.values().any(is_reply))? {
+        if self.step_until(|world| world.queue.iter().any(is_reply))? {
             self.reach("founder restarted before a reply arrived");
             (1..=self.hosts.len() as u64).for_each(|id| self.kill(id));
             self.start(1);
@@ -124,8 +124,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             self.stop_host(id);
             self.wipe_host(id);
         }
-        self.due
-            .retain(|_, due| !matches!(due, SimEvent::Arrive(..)));
+        self.queue.cancel(|due| matches!(due, SimEvent::Arrive(..)));
         self.bootstrap.wiped.clear();
         self.start_initial_members();
         let has_committed = self.await_first_commit()?;

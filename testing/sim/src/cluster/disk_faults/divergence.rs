@@ -3,7 +3,6 @@
 
 use std::fmt::Debug;
 
-use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
 use littleraft_wal::Disk;
 
@@ -26,12 +25,11 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.hosts[&id].disk.open(DIVERGENCE_FILE.as_ref()).is_ok()
     }
 
-    /// Lets a replica record that it has stopped because of its digest. If its state has not
+    /// Records that a replica has stopped because of its digest. If its state has not
     /// diverged, the stop is reported as unexpected.
-    pub(in crate::cluster) fn note_divergence(&mut self, id: u64, reason: &StopReason) {
+    pub(in crate::cluster) fn note_divergence(&mut self, id: u64) {
         if self.has_diverged(id) {
             self.reach("divergence detected");
-            self.record_stop(id, reason);
             let volume = self.volume(id);
             (volume.is_corrupt, volume.has_intact_state) = (true, false);
             volume.is_known_diverged = true;

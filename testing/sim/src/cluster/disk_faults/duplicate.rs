@@ -18,7 +18,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         self.drop_partitioned_messages();
         self.start(1);
         let is_formed = self.step_until(|world| world.claims_leadership(1))?;
-        self.cut.clear();
+        self.network.cut.clear();
         self.pass(5 * SECOND)?;
         // The settings of a restored cluster include its backup, so they never match.
         if is_formed && self.leader().is_some() && !self.bootstrap.is_restored() {

@@ -5,10 +5,9 @@ use std::fmt::Debug;
 
 use littleraft::raw::RawStateMachine;
 use littleraft_core::MemberId;
-use littleraft_engine::join::Mode;
 
 use crate::clock::{MILLI, SECOND};
-use crate::cluster::node::AnyNode;
+use crate::cluster::setup::Mode;
 use crate::cluster::world::World;
 use crate::report::Violation;
 
@@ -27,7 +26,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
                 self.stop_host(id);
             }
         }
-        self.injects_faults = false;
+        self.faults.are_active = false;
         self.repair_all();
         self.pass(3 * SECOND)?;
         if self.await_repairs()? {
@@ -78,7 +77,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         for id in self.hosts.keys().copied().collect::<Vec<_>>() {
             let (host, members) = (&self.hosts[&id], self.checks.members());
             // A state from before a recovery names the former cluster.
-            let state = host.node.as_ref().and_then(AnyNode::cluster_of_state);
+            let joiner = host.process.as_ref().filter(|_| host.is_joining());
+            let state = joiner.and_then(|process| process.cluster_of_state);
             let has_former_state = state.is_some_and(|cluster| cluster != self.cluster);
             // A replaced directory is not notified if the voters that it lists are gone too.
             let is_forgotten = host.running.as_ref().is_some_and(|running| {

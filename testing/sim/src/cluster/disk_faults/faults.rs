@@ -123,7 +123,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             && host
                 .running
                 .as_mut()
-                .is_none_or(|running| running.rest().is_err())
+                .is_none_or(|running| running.checkpoint().is_err())
         {
             return false;
         }
@@ -224,16 +224,24 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             faults: Faults(Vec::new()),
             ..Options::default()
         };
-        let mut other = World::new(self.random.next(), &options, self.make, self.workload);
+        let mut other = World::new(
+            self.random.next(),
+            &options,
+            self.application.make,
+            self.application.workload,
+        );
         for host in other.hosts.values_mut() {
             host.setup.stored_every = 1;
         }
         // The ledger must not record this cluster's commands, so its clients stay idle.
-        (other.injects_faults, other.bootstrap) = (false, Bootstrap::default());
+        (other.faults.are_active, other.bootstrap) = (false, Bootstrap::default());
         other.start_all();
         let ran = other.pass(2 * SECOND).and_then(|()| {
-            for _ in 0..other.random.between(1, 40) {
+            // A state that ends before a member's log begins is treated as corrupt, not as foreign.
+            let most = other.random.pick(&[40, 400]);
+            for _ in 0..other.random.between(1, most) {
                 other.propose_foreign(other.leader().unwrap_or(1));
+                other.pass(MILLI)?;
             }
             other.pass(SECOND / 2)
         });

@@ -8,9 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::RepairError;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::{EngineInput, Responder, Submission};
 use littleraft_wal::{OfflineWal, Options};
 
 use crate::cluster::disk::{LOG_DIR, MACHINE_DIR};
@@ -57,7 +55,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
     pub(in crate::cluster) fn check_commit_pause(&mut self) {
         let (now, limit) = (self.now, PAUSE_MAX * self.election_nanos());
         let detection = 2 * self.election_nanos();
-        let Some(disks) = self.disks.as_mut().filter(|_| self.injects_faults) else {
+        let Some(disks) = self.disks.as_mut().filter(|_| self.faults.are_active) else {
             return;
         };
         let (watch, committed) = (&mut disks.watch, self.checks.committed());
@@ -97,9 +95,8 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Proposes a command that the ledger does not record.
     pub(in crate::cluster) fn propose_foreign(&mut self, id: u64) {
-        let command = tagged(FOREIGN_TAG, &(self.workload)(&mut self.random));
-        let proposal = Submission::command(command, Responder::new().0);
-        self.give(id, EngineInput::Propose(proposal));
+        let command = tagged(FOREIGN_TAG, &(self.application.workload)(&mut self.random));
+        self.with_replica(id, |_, replica| drop(replica.propose(command)));
     }
 
     /// Checks that a replica has started with all the data that no fault has touched.
@@ -263,7 +260,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         volume.is_some_and(|volume| volume.is_corrupt || volume.is_foreign)
     }
 
-    /// Checks a stop that the engine has requested. Only a replaced directory, or a replica of
+    /// Checks a stop that a peer has caused. Only a replaced directory, or a replica of
     /// another cluster, may stop without corruption.
     pub(in crate::cluster) fn check_stop(&mut self, id: u64, reason: &StopReason) {
         let is_conflict = matches!(reason, StopReason::ClusterConflict { .. });
@@ -283,7 +280,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
 
     /// Checks that a repair gives up only on foreign data, or if no member file lists another
     /// member of this cluster.
-    pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &RepairError) {
+    pub(in crate::cluster) fn check_abandoned(&mut self, id: u64, error: &StartError) {
         let has_no_peers = self.lacks_member_file(id);
         let volume = self.volume(id);
         let is_misplaced = volume.owner.is_some_and(|owner| owner != id);

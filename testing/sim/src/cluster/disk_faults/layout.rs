@@ -4,9 +4,9 @@ use std::fmt::Debug;
 
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft_engine::join::Mode;
 
 use crate::clock::{MILLI, SECOND};
+use crate::cluster::setup::Mode;
 use crate::cluster::world::{SimEvent, World};
 use crate::random::Random;
 use crate::report::Violation;
@@ -95,7 +95,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
         if origin == Origin::Grown {
             self.reach("cluster grown from one member");
             for id in 2..=size {
-                let is_witness = id == size && id > 2 && self.witnesses.is_some();
+                let is_witness = id == size && id > 2 && self.settings.witnesses.is_some();
                 self.add_replica(id, is_witness);
                 if self.random.chance(500) {
                     let setup = &mut self.host(id).setup;
@@ -149,7 +149,7 @@ impl<M: RawStateMachine<Response: Debug>> World<'_, M> {
             return self.await_voters(voters + 1);
         }
         while self.checks.members().member(ReplicaId(id)).is_none() && self.now < end {
-            if let Some(leader) = self.leader().filter(|_| self.changes.is_empty()) {
+            if let Some(leader) = self.leader().filter(|_| self.operator.changes.is_empty()) {
                 self.propose_change(leader, vec![self.joining(id)], None);
             }
             self.pass(20 * MILLI)?;

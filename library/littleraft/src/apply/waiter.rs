@@ -1,0 +1,54 @@
+//! The callers that wait for the outcomes of proposals.
+
+use std::collections::VecDeque;
+
+use crate::error::ProposeError;
+use crate::pending::Responder;
+use crate::proposal::Committed;
+use crate::replicated::{Outcome, ProposalResult};
+use crate::session::Session;
+
+/// A caller that waits for the outcome of a proposal.
+pub(crate) enum Waiter<R> {
+    /// Waits for a command's response.
+    Response(Responder<R, ProposeError>),
+    /// Waits for a command's response and its index.
+    Committed(Responder<Committed<R>, ProposeError>),
+    /// Waits for a new session.
+    Session(Responder<Session, ProposeError>),
+}
+
+/// Waiters and the indices of their entries, in ascending order.
+pub(crate) type Waiters<R> = VecDeque<(u64, Waiter<R>)>;
+
+impl<R> Waiter<R> {
+    /// Completes the request with the outcome of the entry at `index`. No lock may be held during
+    /// this call.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
+    /// wrong entry.
+    pub(crate) fn end(self, index: u64, ended: ProposalResult<R>) {
+        match (self, ended) {
+            (waiter, Err(error)) => waiter.fail(error),
+            (Self::Response(answer), Ok(Outcome::Response(response))) => answer.send(Ok(response)),
+            (Self::Committed(answer), Ok(Outcome::Response(response))) => {
+                answer.send(Ok(Committed { response, index }));
+            }
+            (Self::Session(answer), Ok(Outcome::Session(id))) => {
+                answer.send(Ok(Session::registered(id)))
+            }
+            (_, Ok(_)) => panic!("waiter and outcome kinds do not match"),
+        }
+    }
+
+    /// Fails the request. No lock may be held during this call.
+    pub(crate) fn fail(self, error: ProposeError) {
+        match self {
+            Self::Response(answer) => answer.send(Err(error)),
+            Self::Committed(answer) => answer.send(Err(error)),
+            Self::Session(answer) => answer.send(Err(error)),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Turns the settings into a replica's future and its first handle.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{io, mem};
+
+use littleraft_core::Message;
+use littleraft_wal::Options;
+
+use super::Builder;
+use crate::cancel::Cancellation;
+use crate::error::StartError;
+use crate::host::threads::{RealHost, block_on};
+use crate::host::{Host, TaskKind};
+use crate::join::Settings;
+use crate::lifecycle::Lifecycle;
+use crate::node::{Env, Signals};
+use crate::pending::Latch;
+use crate::repair::Repairer;
+use crate::replica::Replica;
+use crate::requests::Requests;
+use crate::state_machine::raw::{Kind, RawStateMachine};
+use crate::status::event::Observer;
+use crate::status::shared::SharedStatus;
+use crate::storage::stop_marker::StopMarker;
+use crate::transport::{Cluster, Inbox, Network};
+use crate::tuning::Tuning;
+
+/// Witnesses use small segments, because they store little data and may have small disks.
+const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
+
+impl<M: RawStateMachine> Builder<M> {
+    /// Starts the replica on its own thread, and waits for the steps that need no peer.
+    pub(super) fn launch(
+        self,
+        open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
+        let repairer = self.plan_repairs()?;
+        let (replica, lifecycle) =
+            self.assemble(Arc::new(RealHost), Tuning::default(), repairer, open)?;
+        let opened = lifecycle.env.signals.opened.wait();
+        spawn(lifecycle)?;
+        block_on(opened)?;
+        Ok(replica)
+    }
+
+    /// Starts the replica as a task of `host`, without waiting. [`Replica::started`] also returns the
+    /// errors of its disk. The state machine and the `repairer` may use any disk.
+    ///
+    /// # Errors
+    /// Returns an error if the settings are invalid, or if the transport fails.
+    #[cfg(feature = "testing")]
+    #[doc(hidden)]
+    pub fn start_on(
+        self,
+        host: Arc<dyn Host>,
+        tuning: Tuning,
+        repairer: Option<Repairer>,
+        open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
+    ) -> Result<Replica<M>, StartError> {
+        let (replica, lifecycle) = self.assemble(host, tuning, repairer, open)?;
+        lifecycle.env.signals.opened.set(Ok(()));
+        spawn(lifecycle)?;
+        Ok(replica)
+    }
+
+    fn assemble(
+        mut self,
+        host: Arc<dyn Host>,
+        tuning: Tuning,
+        repairer: Option<Repairer>,
+        mut open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
+    ) -> Result<(Replica<M>, Lifecycle<M>), StartError> {
+        self.check()?;
+        let rules = self.rules();
+        let observer = Observer::new(self.id, mem::take(&mut self.listeners));
+        let status = Arc::new(SharedStatus::new(
+            self.id,
+            self.timing,
+            observer.clone(),
+            host.clone(),
+            repairer.is_some(),
+        ));
+        self.status.get_or_init(|| Arc::downgrade(&status));
+
+        let (inbox, incoming) = Inbox::new(&self.own_address(), self.partition.clone());
+        let mut cluster = self.take_transport()?;
+        let max_message_bytes = cluster.max_message_bytes();
+        cluster
+            .start(inbox.clone())
+            .map_err(|error| StartError::io("cannot start the transport", error))?;
+
+        let state_dir = self.chosen_state_dir();
+        let lifecycle = Lifecycle {
+            factory: Box::new(move || open(&state_dir).map_err(open_error)),
+            disk: self.chosen_disk(),
+            dir: self.chosen_data_dir(),
+            wal_options: tuning.wal.unwrap_or(self.wal_options()),
+            repairer,
+            before_repair: self.before_repair.take(),
+            env: Env {
+                host,
+                tuning,
+                status,
+                incoming,
+                settings: self.join_settings(max_message_bytes),
+                timing: self.timing,
+                requests: Requests::new(&self.config),
+                signals: Arc::new(Signals {
+                    stop: Cancellation::default(),
+                    opened: Latch::new(),
+                    started: Latch::new(),
+                    stopped: Latch::new(),
+                }),
+                stop_marker: StopMarker {
+                    disk: self.chosen_disk(),
+                    dir: self.chosen_data_dir(),
+                },
+                network: Arc::new(Network {
+                    cluster,
+                    observer,
+                    partition: self.partition,
+                }),
+                config: self.config,
+            },
+        };
+        Ok((
+            Replica::new(
+                &lifecycle.env,
+                max_command_bytes(max_message_bytes),
+                inbox,
+                rules,
+            ),
+            lifecycle,
+        ))
+    }
+
+    /// Returns the paths and settings for repairs, which require all files to be on one disk.
+    fn plan_repairs(&self) -> Result<Option<Repairer>, StartError> {
+        if !self.config.self_healing || (M::Kind::IS_DURABLE && self.custom_disk.is_some()) {
+            tracing::warn!(
+                id = %self.id,
+                "corruption is not repaired, because self-healing is off or a durable state \
+                 machine is used with a custom disk"
+            );
+            return Ok(None);
+        }
+        let repairer = Repairer {
+            state: M::Kind::IS_DURABLE.then(|| self.chosen_state_dir()),
+            repairs_per_day: self.config.repairs_per_day,
+            ..Repairer::on(self.chosen_disk(), self.chosen_data_dir())
+        };
+        repairer.check_layout()?;
+        Ok(Some(repairer))
+    }
+
+    /// Returns the custom transport or a new TCP transport, which has not been started.
+    fn take_transport(&mut self) -> Result<Box<dyn Cluster>, StartError> {
+        match self.cluster.take() {
+            Some(custom) => Ok(custom),
+            #[cfg(feature = "net")]
+            None => Ok(Box::new(crate::transport::TcpCluster::new(
+                self.listen.clone(),
+                self.tls.clone(),
+            ))),
+            #[cfg(not(feature = "net"))]
+            None => Err(StartError::Config(
+                "this build has no transport; enable the feature `net`, or set `cluster`".into(),
+            )),
+        }
+    }
+
+    fn wal_options(&self) -> Options {
+        let default = Options::default();
+        let for_role = M::Kind::IS_WITNESS.then_some(WITNESS_SEGMENT_BYTES);
+        Options {
+            segment_bytes: self
+                .config
+                .segment_bytes
+                .or(for_role)
+                .unwrap_or(default.segment_bytes),
+            leaves_room: !M::Kind::IS_DURABLE && !M::Kind::IS_WITNESS,
+            ..default
+        }
+    }
+
+    fn join_settings(&self, max_message_bytes: usize) -> Settings {
+        Settings {
+            id: self.id,
+            address: self.own_address(),
+            token: self.config.token.clone(),
+            mode: self.mode,
+            members: self.members.clone(),
+            join_at: self.join_at.clone(),
+            cluster: self.config.cluster_id,
+            imports: self.imports,
+            // The state shares one entry with the first membership.
+            max_initial_state_bytes: max_message_bytes / 2,
+            check: self.bootstrap_check.clone(),
+        }
+    }
+}
+
+fn spawn<M: RawStateMachine>(lifecycle: Lifecycle<M>) -> Result<(), StartError> {
+    let host = lifecycle.env.host.clone();
+    host.spawn(TaskKind::Raft, Box::new(|| Box::pin(lifecycle.run())))
+        .map_err(|error| StartError::io("cannot spawn a thread", error))
+}
+
+fn open_error(error: io::Error) -> StartError {
+    match error.kind() {
+        io::ErrorKind::InvalidData => StartError::CorruptState(error.to_string()),
+        _ => StartError::Storage(error.into()),
+    }
+}
+
+/// Returns the size limit of an encoded command, given that of a message.
+fn max_command_bytes(max_message_bytes: usize) -> usize {
+    max_message_bytes - (2 * Message::OVERHEAD_BYTES).min(max_message_bytes / 2)
+}

@@ -1,0 +1,137 @@
+//! Repairs a replica whose data is corrupt. The module `repair` contains the file operations.
+
+use std::time::Duration;
+
+use littleraft_core::{Identity, MemberId};
+
+use super::Lifecycle;
+use crate::error::corruption::Corruption;
+use crate::error::{StartError, StorageError};
+use crate::host::Observation;
+use crate::join::{Admission, Data, Decision};
+use crate::repair::{MemberFile, RepairError};
+use crate::state_machine::raw::RawStateMachine;
+
+impl<M: RawStateMachine> Lifecycle<M> {
+    /// Joins the same cluster with a new directory id, unless there already is an `admission`. Only
+    /// then is the data moved aside, because the admitting leader has all committed entries.
+    ///
+    /// Returns `error` if the replica cannot be repaired. The state machine must have been dropped.
+    pub(super) async fn repair(
+        &mut self,
+        corruption: &Corruption,
+        error: StartError,
+        admission: Option<Admission>,
+    ) -> Result<Admission, StartError> {
+        let Some(repairer) = self.repairer.clone() else {
+            return Err(error);
+        };
+        let id = self.env.settings.id;
+        let host = self.env.host.clone();
+        let abandon = |why: RepairError| {
+            if !matches!(why, RepairError::Alone) {
+                tracing::error!(%id, "cannot repair this member: {why}");
+            }
+            error.clone()
+        };
+        tracing::warn!(%id, "{corruption}; this member attempts a repair");
+        host.observe(Observation::Repairing(corruption));
+        host.preemption_point().await;
+        self.release_state_files();
+        self.check_stop()?;
+
+        // The directory stays locked and unchanged until it is moved.
+        let old = repairer.inspect().map_err(abandon)?;
+        let admission = match admission {
+            Some(admission) => admission,
+            None => {
+                let file = repairer.check_repair(id, &old).map_err(abandon)?;
+                let backoff = repairer
+                    .check_rate(&file, host.unix_time())
+                    .map_err(abandon)?;
+                self.env.status.member_stopped(corruption.stop_reason());
+                self.rejoin(file, backoff).await?
+            }
+        };
+        self.check_stop()?;
+        let file = self
+            .own_member_file()
+            .map_err(|error| abandon(error.into()))?;
+        let file = file.unwrap_or_else(|| new_member_file(&admission));
+        repairer
+            .quarantine(&old, corruption, file, host.unix_time())
+            .map_err(abandon)?;
+        Ok(admission)
+    }
+
+    /// Lets the application close the state's files. Requests fail in the meantime, because its hook
+    /// may wait for code that waits for a request.
+    fn release_state_files(&mut self) {
+        if let Some(hook) = &mut self.before_repair {
+            self.env.requests.close(&self.env.status);
+            hook();
+        }
+        self.env.requests.reopen();
+    }
+
+    async fn rejoin(
+        &mut self,
+        file: MemberFile,
+        backoff: Duration,
+    ) -> Result<Admission, StartError> {
+        let id = MemberId::new(self.env.settings.id, self.env.host.random());
+        let mut joiner = self.new_joiner(id, Data::Corrupt(file.identity.cluster), Some(file));
+        joiner.delay(self.env.host.after(backoff));
+        match self.request_admission(&mut joiner, None).await? {
+            Decision::Admitted(admission) => Ok(admission),
+            Decision::Founded(_) => unreachable!("corrupt replica should have no initial members"),
+        }
+    }
+
+    /// Drops a corrupt part of the log that the state covers. Returns `error` if that does not help.
+    pub(super) fn repair_locally(&self, machine: &M, error: StartError) -> Result<(), StartError> {
+        let id = self.env.settings.id;
+        if let (StartError::Storage(StorageError::Corrupt(cause)), Some(repairer)) =
+            (&error, &self.repairer)
+        {
+            match repairer.drop_corrupt_prefix(machine) {
+                Ok(true) => {
+                    tracing::warn!(%id, "dropped corrupt entries that were already applied: {cause}");
+                    return Ok(());
+                }
+                Ok(false) => {}
+                Err(error) => tracing::info!(%id, %error, "cannot repair the log locally"),
+            }
+        }
+        Err(error)
+    }
+
+    /// Returns the member file of a new directory. If that replaces a lost one, a repair has begun.
+    pub(super) fn member_file_after(
+        &self,
+        admission: &Admission,
+    ) -> Result<Option<MemberFile>, StartError> {
+        let mut file = self.own_member_file()?;
+        let own = admission.committed.membership.member(admission.id.replica);
+        if own.is_some_and(|own| own.member_id() != admission.id) {
+            let file = file.get_or_insert_with(|| new_member_file(admission));
+            if !file.is_repairing() {
+                file.begin_repair(
+                    "its data directory was empty".into(),
+                    self.env.host.unix_time(),
+                    None,
+                );
+            }
+        }
+        Ok(file)
+    }
+}
+
+fn new_member_file(admission: &Admission) -> MemberFile {
+    let identity = Identity {
+        cluster: admission.cluster,
+        replica: admission.id.replica,
+        directory_id: admission.id.directory_id,
+    };
+    MemberFile::new(identity, admission.committed.membership.clone())
+}

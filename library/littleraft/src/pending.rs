@@ -1,0 +1,497 @@
+//! The result of an asynchronous operation, which can be awaited on any executor or waited for on a
+//! thread.
+
+use std::cell::Cell;
+use std::fmt;
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use crate::callback::catch_panic;
+use crate::channel::Permit;
+use crate::error::{Failure, RequestError, StopReason, Unavailable, UnknownCause};
+
+/// The result of an operation in progress. Await it on any executor, or block with
+/// [`wait`](Self::wait).
+///
+/// The operation runs whether or not the `Pending` is polled, and dropping the `Pending` does not
+/// cancel the operation, except for a read that has not run yet. A `Pending` always resolves, even
+/// if the replica stops or panics.
+#[must_use = "dropping this discards the result, and cancels only a read"]
+pub struct Pending<T, E> {
+    slot: Arc<Slot<Result<T, E>>>,
+}
+
+impl<T, E> Pending<T, E> {
+    /// Blocks the current thread until the operation completes. In async code, use `.await`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the operation's error.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it would block inside `apply` or a read closure, because that would deadlock.
+    pub fn wait(self) -> Result<T, E> {
+        assert!(
+            !IS_REPLICA_THREAD.get() || self.is_ready(),
+            "cannot wait for a replica inside a state machine or a read closure, because that \
+             would deadlock"
+        );
+        loop {
+            if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
+                return outcome;
+            }
+            thread::park();
+        }
+    }
+
+    /// Blocks like [`wait`](Self::wait), but for at most `timeout`.
+    ///
+    /// # Errors
+    /// Returns `self` after the timeout. The operation continues, and can be awaited again.
+    pub fn wait_timeout(self, timeout: Duration) -> Result<Result<T, E>, Self> {
+        let started_at = Instant::now();
+        loop {
+            if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
+                return Ok(outcome);
+            }
+            let left = timeout.saturating_sub(started_at.elapsed());
+            if left.is_zero() {
+                return Err(self);
+            }
+            thread::park_timeout(left);
+        }
+    }
+
+    /// Returns whether the operation has completed, so that waiting would not block.
+    pub fn is_ready(&self) -> bool {
+        self.slot.has_ended()
+    }
+
+    pub(crate) fn failed(error: E) -> Self {
+        let slot = Arc::new(Slot::new());
+        slot.end(|_| Err(error));
+        Self { slot }
+    }
+}
+
+thread_local! {
+    static IS_REPLICA_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs a part of a running replica, in which [`Pending::wait`] could deadlock. Returns a panic as
+/// the reason to stop.
+pub(crate) async fn guard<F: Future>(future: F) -> Result<F::Output, StopReason> {
+    let mut future = pin!(catch_panic(future));
+    poll_fn(|context| {
+        let previous = IS_REPLICA_THREAD.replace(true);
+        let poll = future.as_mut().poll(context);
+        IS_REPLICA_THREAD.set(previous);
+        poll
+    })
+    .await
+}
+
+impl<T, E> Future for Pending<T, E> {
+    type Output = Result<T, E>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = self.slot.take_or(|| Wakeup::Task(context.waker().clone()));
+        result.map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+impl<T, E> Drop for Pending<T, E> {
+    fn drop(&mut self) {
+        self.slot.is_dropped.store(true, Ordering::Relaxed);
+    }
+}
+
+impl<T, E> fmt::Debug for Pending<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending")
+            .field("ready", &self.is_ready())
+            .finish()
+    }
+}
+
+/// The sending half of a [`Pending`]. Dropping it fails the request, so a stop or a repair needs no
+/// code for each kind of request.
+pub(crate) struct Responder<T, E: RequestError> {
+    slot: Arc<Slot<Result<T, E>>>,
+    permit: Option<Permit>,
+}
+
+impl<T, E: RequestError> Responder<T, E> {
+    /// Creates both halves of an operation without a limit.
+    pub(crate) fn new() -> (Self, Pending<T, E>) {
+        Self::with_permit(None)
+    }
+
+    /// Creates both halves of a request that holds `permit` for as long as the responder exists.
+    pub(crate) fn with_permit(permit: Option<Permit>) -> (Self, Pending<T, E>) {
+        let slot = Arc::new(Slot::new());
+        let pending = Pending { slot: slot.clone() };
+        (Self { slot, permit }, pending)
+    }
+
+    /// Returns whether the request has neither ended nor been dropped by its caller.
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.slot.has_ended() && !self.slot.is_dropped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn ticket(&self) -> Ticket
+    where
+        T: Send + 'static,
+    {
+        self.slot.clone()
+    }
+
+    /// Completes the request, unless it has timed out. No lock may be held during this call.
+    pub(crate) fn send(mut self, result: Result<T, E>) {
+        // The caller may need the permit for its next request.
+        self.permit = None;
+        self.slot.end(|_| result);
+    }
+}
+
+impl<T, E: RequestError> Drop for Responder<T, E> {
+    fn drop(&mut self) {
+        if self.slot.has_ended() {
+            return;
+        }
+        let is_stopped = self.permit.take().is_none_or(|permit| permit.is_closed());
+        self.slot.end(|timeout_error| {
+            Err(E::from_failure(match timeout_error {
+                Failure::Unknown(_) => Failure::Unknown(UnknownCause::Stopped),
+                Failure::Unavailable(_) if is_stopped => Unavailable::Stopped.into(),
+                Failure::Unavailable(_) => Unavailable::Repairing.into(),
+            }))
+        });
+    }
+}
+
+/// A handle to a request of any type.
+pub(crate) type Ticket = Arc<dyn AnyRequest>;
+
+pub(crate) trait AnyRequest: Send + Sync {
+    /// Sets the error that the request gets if it times out now, which is initially `NoLeader`. It
+    /// must be [`Failure::Unknown`] for as long as the request may take effect.
+    fn set_timeout_error(&self, error: Failure);
+
+    /// Fails the request with its timeout error, or with `no_leader` if it waits for a leader.
+    fn time_out(&self, no_leader: &Unavailable);
+
+    /// Fails a request that has had no effect.
+    fn reject(&self, cause: Unavailable);
+
+    /// Returns whether the request has a result.
+    fn is_over(&self) -> bool;
+}
+
+impl<T: Send, E: RequestError> AnyRequest for Slot<Result<T, E>> {
+    fn set_timeout_error(&self, error: Failure) {
+        self.lock().timeout_error = error;
+    }
+
+    fn time_out(&self, no_leader: &Unavailable) {
+        self.end(|timeout_error| {
+            Err(E::from_failure(match timeout_error {
+                Failure::Unavailable(Unavailable::NoLeader) => no_leader.clone().into(),
+                other => other.clone(),
+            }))
+        });
+    }
+
+    fn reject(&self, cause: Unavailable) {
+        self.end(|_| Err(E::from_failure(cause.into())));
+    }
+
+    fn is_over(&self) -> bool {
+        self.has_ended()
+    }
+}
+
+struct Slot<V> {
+    state: Mutex<SlotState<V>>,
+    /// It is only set while `state` is locked.
+    has_ended: AtomicBool,
+    /// Whether the `Pending` has been dropped.
+    is_dropped: AtomicBool,
+}
+
+struct SlotState<V> {
+    result: Option<V>,
+    timeout_error: Failure,
+    wakeup: Option<Wakeup>,
+}
+
+enum Wakeup {
+    Task(Waker),
+    Thread(Thread),
+}
+
+impl<V> Slot<V> {
+    fn new() -> Self {
+        Self {
+            state: Mutex::new(SlotState {
+                result: None,
+                timeout_error: Unavailable::NoLeader.into(),
+                wakeup: None,
+            }),
+            has_ended: AtomicBool::new(false),
+            is_dropped: AtomicBool::new(false),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, SlotState<V>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
+    /// Stores the result, which may depend on the timeout error. Only the first result counts.
+    fn end(&self, result: impl FnOnce(&Failure) -> V) {
+        let mut state = self.lock();
+        if self.has_ended() {
+            return;
+        }
+        state.result = Some(result(&state.timeout_error));
+        self.has_ended.store(true, Ordering::Release);
+        let wakeup = state.wakeup.take();
+        drop(state);
+        match wakeup {
+            // A waker may panic if its executor has shut down, which must not affect the replica.
+            Some(Wakeup::Task(waker)) => drop(catch_unwind(AssertUnwindSafe(|| waker.wake()))),
+            Some(Wakeup::Thread(thread)) => thread.unpark(),
+            None => {}
+        }
+    }
+
+    /// Takes the result if it is ready, and registers the caller otherwise.
+    fn take_or(&self, wakeup: impl FnOnce() -> Wakeup) -> Option<V> {
+        let mut state = self.lock();
+        if self.has_ended() {
+            return Some(
+                state
+                    .result
+                    .take()
+                    .expect("`Pending` polled after completion"),
+            );
+        }
+        state.wakeup = Some(wakeup());
+        None
+    }
+}
+
+/// An outcome that any number of callers can wait for.
+pub(crate) struct Latch<E: RequestError> {
+    outcome: OnceLock<Result<(), E>>,
+    waiters: Mutex<Vec<Responder<(), E>>>,
+}
+
+impl<E: RequestError + Clone> Latch<E> {
+    pub(crate) fn new() -> Self {
+        Self {
+            outcome: OnceLock::new(),
+            waiters: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn wait(&self) -> Pending<(), E> {
+        let (responder, pending) = Responder::new();
+        let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
+        waiters.retain(Responder::is_awaited);
+        match self.outcome.get() {
+            Some(outcome) => responder.send(outcome.clone()),
+            None => waiters.push(responder),
+        }
+        pending
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.outcome.get().is_some()
+    }
+
+    /// Completes all waits. Only the first outcome counts.
+    pub(crate) fn set(&self, outcome: Result<(), E>) {
+        let outcome = self.outcome.get_or_init(|| outcome);
+        let waiters =
+            std::mem::take(&mut *self.waiters.lock().unwrap_or_else(PoisonError::into_inner));
+        for waiter in waiters {
+            waiter.send(outcome.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::channel::Limit;
+    use crate::error::ProposeError;
+
+    #[derive(Debug, PartialEq)]
+    struct Gone;
+    impl RequestError for Gone {
+        fn from_failure(_: Failure) -> Self {
+            Gone
+        }
+    }
+
+    #[test]
+    fn dropped_answer_resolves_its_pending() {
+        let (answer, pending) = Responder::<u8, Gone>::new();
+        drop(answer);
+        assert_eq!(pending.wait(), Err(Gone));
+    }
+
+    #[test]
+    fn dropped_request_is_unknown_only_if_it_may_take_effect() {
+        for (is_sent, is_closed, expected) in [
+            (false, false, Unavailable::Repairing.into()),
+            (false, true, Unavailable::Stopped.into()),
+            (true, false, ProposeError::Unknown(UnknownCause::Stopped)),
+            (true, true, ProposeError::Unknown(UnknownCause::Stopped)),
+        ] {
+            let limit = Limit::new(1, 1);
+            let (responder, pending) = Responder::<(), ProposeError>::with_permit(limit.acquire(0));
+            if is_sent {
+                responder
+                    .ticket()
+                    .set_timeout_error(Failure::Unknown(UnknownCause::Timeout));
+            }
+            if is_closed {
+                limit.close();
+            }
+            drop(responder);
+            assert_eq!(pending.wait(), Err(expected));
+        }
+    }
+
+    #[test]
+    fn expired_request_holds_its_permit_until_it_is_dropped() {
+        let limit = Limit::new(1, 1);
+        let (responder, _pending) = Responder::<(), Gone>::with_permit(limit.acquire(0));
+        responder.ticket().time_out(&Unavailable::NoLeader);
+        assert!(limit.acquire(0).is_none());
+        drop(responder);
+        assert!(limit.acquire(0).is_some());
+    }
+
+    #[test]
+    fn latch_returns_its_first_outcome_to_all_callers() {
+        let latch = Latch::new();
+        let early = latch.wait();
+        assert!(!early.is_ready());
+        latch.set(Err(StopReason::Removed));
+        latch.set(Ok(()));
+        for pending in [early, latch.wait()] {
+            assert_eq!(pending.wait(), Err(StopReason::Removed));
+        }
+    }
+
+    #[test]
+    fn first_of_timeout_and_answer_wins() {
+        let (answer, pending) = Responder::<u8, Gone>::new();
+        let ticket = answer.ticket();
+        let waiting = thread::spawn(move || pending.wait());
+        ticket.time_out(&Unavailable::NoLeader);
+        ticket.time_out(&Unavailable::NoLeader);
+        assert_eq!(waiting.join().expect("thread should not panic"), Err(Gone));
+        assert!(ticket.is_over());
+        answer.send(Ok(7));
+        let (answer, pending) = Responder::<u8, Gone>::new();
+        let ticket = answer.ticket();
+        answer.send(Ok(7));
+        ticket.time_out(&Unavailable::NoLeader);
+        assert_eq!(pending.wait(), Ok(7));
+    }
+
+    #[test]
+    fn wait_timeout_returns_the_pending() {
+        let (answer, pending) = Responder::<u8, Gone>::new();
+        let pending = pending
+            .wait_timeout(Duration::from_millis(1))
+            .expect_err("wait should time out");
+        let waiting = thread::spawn(move || pending.wait());
+        answer.send(Ok(7));
+        assert_eq!(waiting.join().expect("thread should not panic"), Ok(7));
+    }
+
+    /// A waker may poll the future immediately, on the same thread.
+    #[test]
+    fn no_lock_is_held_while_a_task_is_woken() {
+        struct LockProbe {
+            pending: Mutex<Option<Pending<u8, Gone>>>,
+            saw: std::sync::mpsc::Sender<bool>,
+        }
+        impl std::task::Wake for LockProbe {
+            fn wake(self: Arc<Self>) {
+                let pending = self.pending.lock().expect("mutex should not be poisoned");
+                let is_ready = pending.as_ref().is_some_and(Pending::is_ready);
+                self.saw.send(is_ready).expect("receiver should be alive");
+            }
+        }
+        let (saw, seen) = std::sync::mpsc::channel();
+        let probe = Arc::new(LockProbe {
+            pending: Mutex::new(None),
+            saw,
+        });
+        let waker = Waker::from(probe.clone());
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
+        assert!(polled.is_pending());
+        *probe.pending.lock().expect("mutex should not be poisoned") = Some(pending);
+        thread::spawn(move || answer.send(Ok(1)));
+        let is_ready = seen.recv_timeout(Duration::from_secs(20));
+        assert_eq!(is_ready, Ok(true), "the waker should not block");
+    }
+
+    #[test]
+    fn panicking_waker_is_contained() {
+        struct Panics;
+        impl std::task::Wake for Panics {
+            fn wake(self: Arc<Self>) {
+                panic!("executor has shut down");
+            }
+        }
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        let waker = Waker::from(Arc::new(Panics));
+        let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
+        assert!(polled.is_pending());
+        answer.send(Ok(7));
+        assert_eq!(pending.wait(), Ok(7));
+    }
+
+    #[derive(Default)]
+    struct Count(AtomicUsize);
+    impl std::task::Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+    #[test]
+    fn task_is_woken_by_the_answer() {
+        let count = Arc::new(Count::default());
+        let waker = Waker::from(count.clone());
+        let mut context = Context::from_waker(&waker);
+        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        assert!(Pin::new(&mut pending).poll(&mut context).is_pending());
+        answer.send(Ok(1));
+        assert_eq!(count.0.load(Ordering::SeqCst), 1);
+        assert_eq!(
+            Pin::new(&mut pending).poll(&mut context),
+            Poll::Ready(Ok(1))
+        );
+    }
+}

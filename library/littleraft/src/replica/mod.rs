@@ -1,0 +1,642 @@
+//! The public handle to a running replica.
+
+pub(crate) mod export;
+pub(crate) mod leadership;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use littleraft_core::{Codec, EntryKind, Membership, ReplicaId, Timing};
+
+use crate::apply::waiter::Waiter;
+use crate::apply::{Applier, ApplyWork, StateRead};
+use crate::callback::read_only;
+use crate::error::{MembersError, ProposeError, ReadError, StartError, StopReason, TransferError};
+use crate::host::Host;
+use crate::membership::{MemberChange, MemberRules, to_members};
+use crate::node::{Env, Signals};
+use crate::pending::{Pending, Responder};
+use crate::proposal::{Committed, ProposeOptions};
+use crate::requests::change_members::change_members;
+use crate::requests::transfer::{check_target, transfer_leadership};
+use crate::requests::{Request, RequestSender};
+use crate::session::Session;
+use crate::session::table::SessionCommand;
+use crate::state_machine::raw::{InMemory, Kind, RawStateMachine};
+use crate::status::Status;
+use crate::status::shared::SharedStatus;
+use crate::transport::Inbox;
+
+/// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
+/// query would delay the heartbeats.
+const QUERY_BYTES_MAX: usize = 16 << 10;
+
+/// A leadership transfer sets its own timeout, which is shorter than this many election timeouts.
+const TRANSFER_TIMEOUTS: u32 = 100;
+const NO_SESSIONS: &str = "sessions require the state machine to define `RESPONSE_ENCODING`";
+
+/// A handle to a running replica of the state machine `M`.
+///
+/// Cloning is cheap, and all clones refer to the same replica. Handles stay valid across a
+/// [repair](crate::config::Config::self_healing).
+///
+/// The replica stops when [`stop`](Self::stop) is called or the last handle is dropped. Dropping
+/// does not wait for the shutdown to complete. Call `stop` and wait for it before you reuse the
+/// data directory or the address, and before the process exits, so that a leader can transfer
+/// leadership.
+pub struct Replica<M: RawStateMachine> {
+    handle: Arc<Handle<M>>,
+}
+
+/// The result of a stale read, with information about its freshness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct StaleRead<T> {
+    /// The value that the closure returned.
+    pub value: T,
+    /// The applied index of the state machine at the time of the read.
+    pub applied: u64,
+    /// The time since the replica was last in contact with the cluster, measured when the read
+    /// started. Writes that were acknowledged during this time may be missing. It is
+    /// [`Duration::MAX`] if there has been no contact since startup.
+    pub since_last_contact: Duration,
+}
+
+struct Handle<M: RawStateMachine> {
+    requests: Arc<RequestSender<M>>,
+    status: Arc<SharedStatus>,
+    signals: Arc<Signals>,
+    host: Arc<dyn Host>,
+    max_command_bytes: usize,
+    inbox: Inbox,
+    rules: MemberRules,
+}
+
+impl<M: RawStateMachine> Replica<M> {
+    /// Proposes a command, and returns its response once it is committed and applied on this
+    /// replica.
+    ///
+    /// Any replica accepts proposals and forwards them to the leader. A command is applied exactly
+    /// once, even across a failover, and commands proposed on the same replica are applied in call
+    /// order.
+    ///
+    /// # Errors
+    /// After [`ProposeError::Unknown`], the command may or may not have been applied. After any
+    /// other error, it has definitely not been applied. An overloaded replica returns
+    /// [`Busy`](crate::error::Unavailable::Busy).
+    pub fn propose(&self, command: M::Command) -> Pending<M::Response, ProposeError> {
+        self.submit(&command, ProposeOptions::new(), Waiter::Response)
+    }
+
+    /// Proposes a command with a custom timeout, term or session, and returns its response and log
+    /// index.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// use std::time::Duration;
+    ///
+    /// use littleraft::request::ProposeOptions;
+    ///
+    /// let options = ProposeOptions::new().timeout(Duration::from_secs(30));
+    /// let committed = replica.propose_with(1, options).wait()?;
+    /// println!("counted to {} at index {}", committed.response, committed.index);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the same errors as [`propose`](Self::propose).
+    pub fn propose_with(
+        &self,
+        command: M::Command,
+        options: ProposeOptions,
+    ) -> Pending<Committed<M::Response>, ProposeError> {
+        self.submit(&command, options, Waiter::Committed)
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        command: &M::Command,
+        options: ProposeOptions,
+        waiter: fn(Responder<T, ProposeError>) -> Waiter<M::Response>,
+    ) -> Pending<T, ProposeError> {
+        let encoded = match encode::<M>(command) {
+            Ok(encoded) => encoded,
+            Err(error) => {
+                let text = format!("the command could not be encoded and decoded: {error}");
+                return Pending::failed(ProposeError::Invalid(text));
+            }
+        };
+        let (kind, payload) = match options.request_id {
+            Some(_) if M::RESPONSE_ENCODING.is_none() => {
+                return Pending::failed(ProposeError::Invalid(NO_SESSIONS.into()));
+            }
+            Some(request_id) => (
+                EntryKind::Session,
+                SessionCommand::RequestId(request_id, encoded).to_bytes(),
+            ),
+            None => (EntryKind::Command, encoded),
+        };
+        let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
+        if bytes > max_bytes {
+            return Pending::failed(ProposeError::TooLarge { bytes, max_bytes });
+        }
+        self.handle.requests.propose(kind, payload, options, waiter)
+    }
+
+    /// Registers a [`Session`], which makes it safe to retry a command on any replica.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`propose`](Self::propose). If the outcome is unknown, register
+    /// another session. Unused sessions are eventually evicted.
+    pub fn register_session(&self) -> Pending<Session, ProposeError> {
+        if M::RESPONSE_ENCODING.is_none() {
+            return Pending::failed(ProposeError::Invalid(NO_SESSIONS.into()));
+        }
+        let payload = SessionCommand::Register.to_bytes();
+        self.handle.requests.propose(
+            EntryKind::Session,
+            payload,
+            ProposeOptions::new(),
+            Waiter::Session,
+        )
+    }
+
+    /// Runs the closure on the state machine, and returns its result. The read is linearizable on
+    /// any replica: it observes every command that was acknowledged before this call.
+    ///
+    /// Concurrent reads share one round of heartbeats. No commands are applied while the closure
+    /// runs, so it must return quickly and must not wait for a replica. It does not run if the read
+    /// has timed out or the [`Pending`] was dropped.
+    ///
+    /// For long or concurrent reads, return a view of the state, such as a read transaction or an
+    /// `Arc` of immutable data, and do the work on your own thread. A view does not follow later
+    /// commands, so take one per read. A repair drops the state machine and moves its files aside,
+    /// so release views of those files in [`before_repair`](crate::Builder::before_repair).
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.propose(3).wait()?;
+    /// assert_eq!(replica.read(|counter| counter.0).wait()?, 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if no leader confirms the read within the
+    /// [timeout](crate::config::Config::timeout), or if the replica is overloaded or stopped. It
+    /// is always safe to retry a read.
+    pub fn read<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        self.handle.requests.read(0, |responder| {
+            Request::Read(state_read(0, responder, |machine, _| f(machine)))
+        })
+    }
+
+    /// Reads the state machine once this replica has applied `index`, without contacting the
+    /// leader. Pass the [index](Committed::index) of a write to get read-your-writes consistency on
+    /// any replica.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use littleraft::request::ProposeOptions;
+    /// # let replica = leader()?;
+    /// let committed = replica.propose_with(3, ProposeOptions::new()).wait()?;
+    /// let total = replica.read_at_least(committed.index, |counter| counter.0).wait()?;
+    /// assert!(total >= committed.response);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`NotReached`](crate::error::Unavailable::NotReached) if the index is not applied
+    /// within the timeout.
+    pub fn read_at_least<T: Send + 'static>(
+        &self,
+        index: u64,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        self.handle.requests.read(0, |responder| {
+            Request::ReadAtLeast(state_read(index, responder, |machine, _| f(machine)))
+        })
+    }
+
+    /// Reads the local state machine, which may be out of date. The read does not require a leader
+    /// and has no timeout. The result includes the applied index.
+    ///
+    /// While the log is being replayed after a restart, the state may be older than in earlier
+    /// reads. To avoid this, complete one [`read`](Self::read) first.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// let stale = replica.read_stale(|counter| counter.0).wait()?;
+    /// println!("{} at index {}", stale.value, stale.applied);
+    /// println!("last contact with the cluster: {:?} ago", stale.since_last_contact);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn read_stale<T: Send + 'static>(
+        &self,
+        f: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Pending<StaleRead<T>, ReadError> {
+        let since_last_contact = self.handle.status.since_last_contact();
+        let read = move |machine: &M, applied| StaleRead {
+            value: f(machine),
+            applied,
+            since_last_contact,
+        };
+        self.handle
+            .requests
+            .local(|responder| ApplyWork::Read(state_read(0, responder, read)))
+    }
+
+    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
+    /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
+    /// failover.
+    ///
+    /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
+    /// again after a failover, so the state machine may receive it more than once.
+    ///
+    /// ```
+    /// # use littleraft::transport::MemoryCluster;
+    /// # use littleraft::disk::MemoryDisk;
+    /// use littleraft::raw::{Bytes, LeaderQuery};
+    /// use littleraft::{Context, Replica, StateMachine};
+    ///
+    /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    /// struct Terms;
+    ///
+    /// impl StateMachine for Terms {
+    /// #   type Command = ();
+    /// #   type Response = ();
+    /// #   fn apply(&mut self, (): (), _: &Context) {}
+    ///     // ...
+    ///     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+    ///         format!("term {}", query.term).into()
+    ///     }
+    /// }
+    ///
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = Replica::builder(1).members([(1, "")]).disk(MemoryDisk::new())
+    /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
+    /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
+    pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
+        let query = query.into();
+        if query.len() > QUERY_BYTES_MAX {
+            return Pending::failed(ReadError::Invalid(format!(
+                "leader query is too large (limit: {QUERY_BYTES_MAX} bytes, size: {} bytes); split \
+                 it, or propose a command instead",
+                query.len()
+            )));
+        }
+        self.handle
+            .requests
+            .read(query.len(), |responder| Request::Query(query, responder))
+    }
+
+    /// Takes a snapshot of the applied state, and returns its index once it is durable.
+    ///
+    /// This is rarely needed, because a replica takes snapshots automatically as its log
+    /// [grows](crate::config::Config::snapshot_bytes).
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.propose(1).wait()?;
+    /// let index = replica.take_snapshot().wait()?;
+    /// println!("the snapshot covers the log up to index {index}");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`ReadError::Failed`] if the snapshot cannot be taken or stored. The log is not
+    /// compacted in that case.
+    pub fn take_snapshot(&self) -> Pending<u64, ReadError>
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
+        self.handle.requests.local(|responder| {
+            ApplyWork::call(Some(responder.ticket()), |applier| {
+                applier.request_snapshot(responder)
+            })
+        })
+    }
+
+    /// Resolves once the replica has entered its cluster, or has begun a
+    /// [repair](crate::config::Config::self_healing) that must wait for other members. It may have
+    /// no leader yet. A new cluster needs all its initial members, so start them before you wait.
+    ///
+    /// Until then, [`Status::joining`] shows what the replica is waiting for, and requests wait as
+    /// they do for a leader.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster rejects a [join](crate::Builder::join), or if the data
+    /// belongs to another cluster or cannot be repaired. The replica has then stopped.
+    pub fn started(&self) -> Pending<(), StartError> {
+        self.handle.signals.started.wait()
+    }
+
+    /// Gives an [idle](crate::Builder::idle) replica the id and the address of each initial member,
+    /// including itself, and resolves like [`started`](Self::started).
+    ///
+    /// The cluster is bootstrapped as with [`Builder::members`](crate::Builder::members).
+    /// Idle replicas adopt the list, so
+    /// one call on any of the members is enough. It has no effect on a replica that is not idle.
+    ///
+    /// With several members, it is safe to call this at every start, because they only bootstrap a
+    /// cluster if none of them has one. A sole member has nobody to consult, and would bootstrap a
+    /// second cluster after losing its volume. Call this only once in that case.
+    ///
+    /// # Errors
+    /// Returns an error without any effect if the list is invalid, and otherwise the same errors
+    /// as [`started`](Self::started).
+    pub fn initialize<I, A>(
+        &self,
+        members: impl IntoIterator<Item = (I, A)>,
+    ) -> Pending<(), StartError>
+    where
+        I: Into<ReplicaId>,
+        A: ToString,
+    {
+        let rules = &self.handle.rules;
+        let mut members = to_members(members);
+        let checked = rules
+            .check(self.id(), &mut members)
+            .and_then(|()| rules.mark_witnesses(self.id(), M::Kind::IS_WITNESS, &mut members));
+        if let Err(error) = checked {
+            return Pending::failed(error);
+        }
+        self.handle.requests.notify(Request::Initialize(members));
+        self.started()
+    }
+
+    /// Returns the id of this replica.
+    pub fn id(&self) -> ReplicaId {
+        self.status().id
+    }
+
+    /// Returns the current status of this replica.
+    pub fn status(&self) -> Status {
+        self.handle.status.get()
+    }
+
+    /// Returns the first status that satisfies `condition`, starting with the current one.
+    ///
+    /// The condition runs on the replica's internal threads, so it must not block. To follow all
+    /// changes, wait for a higher [`revision`](Status::revision) in a loop.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = builder().start(Counter::default)?;
+    /// let status = replica.status_when(|status| status.leader.is_some()).wait()?;
+    /// println!("the leader is {:?}", status.leader);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the stop reason if the replica stops and its final status does not satisfy the
+    /// condition. If the condition panics, returns [`StopReason::Panic`], but the replica continues.
+    pub fn status_when(
+        &self,
+        mut condition: impl FnMut(&Status) -> bool + Send + 'static,
+    ) -> Pending<Status, StopReason> {
+        let find = move |status: &Status| condition(status).then(|| status.clone());
+        self.handle.status.when(find)
+    }
+
+    /// Changes the heartbeat and election timeouts of the whole cluster, including future members.
+    /// The setting is stored in the log, and overrides [`Builder::timing`](crate::Builder::timing).
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// use std::time::Duration;
+    ///
+    /// use littleraft::config::Timing;
+    ///
+    /// let slow_disks = Timing {
+    ///     heartbeat: Duration::from_millis(300),
+    ///     election: Duration::from_secs(2),
+    /// };
+    /// replica.set_timing(slow_disks).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if [`Timing::check`] rejects the timeouts, and in the same cases as
+    /// [`change_members`](Self::change_members).
+    pub fn set_timing(&self, timing: Timing) -> Pending<Membership, MembersError> {
+        self.change_members(MemberChange::new().set_timing(timing))
+    }
+
+    /// Applies a [`MemberChange`] through any replica, and returns the new membership once the
+    /// change is committed and all new voters have been promoted.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replicas = three(&MemoryCluster::new());
+    /// let change = MemberChange::new().remove(3);
+    /// let membership = replicas[0].change_members(change).wait()?;
+    /// assert_eq!(membership.members.len(), 2);
+    ///
+    /// // A removed replica stops.
+    /// replicas[2].status_when(|status| status.stopped.is_some()).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if the change is invalid or times out. Each variant of [`MembersError`]
+    /// documents whether the membership may have changed.
+    pub fn change_members(&self, change: MemberChange) -> Pending<Membership, MembersError> {
+        if let Err(error) = change.check(self.handle.rules.has_hosts) {
+            return Pending::failed(error);
+        }
+        let started_at = self.handle.host.monotonic();
+        self.handle
+            .requests
+            .procedure(change.timeout, async move |core, ticket| {
+                change_members(core, ticket, &change, started_at).await
+            })
+    }
+
+    /// Transfers leadership to `to`, or to the most up-to-date voter if `to` is `None`, and returns
+    /// the id of the new leader. Proposals are delayed during the transfer.
+    /// A follower forwards the request to the leader.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/three.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [replica, _second, _third] = three(&MemoryCluster::new());
+    /// # replica.propose(1).wait()?;
+    /// while let Err(error) = replica.transfer_leadership(Some(ReplicaId(2))).wait() {
+    ///     println!("retrying after: {error}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if this replica has no leader, if the target is not eligible, or if
+    /// no other replica has become the leader after two or three election timeouts.
+    pub fn transfer_leadership(&self, to: Option<ReplicaId>) -> Pending<ReplicaId, TransferError> {
+        let status = self.status();
+        if let Err(error) = check_target(&status, to) {
+            return Pending::failed(error);
+        }
+        let timeout = status.election_timeout * TRANSFER_TIMEOUTS;
+        self.handle
+            .requests
+            .procedure(timeout, async move |core, ticket| {
+                transfer_leadership(core, ticket, to).await
+            })
+    }
+
+    /// Stops the replica, and resolves once its data directory and address are released.
+    ///
+    /// A leader first transfers leadership, which takes at most 500 ms. The log is synced, and
+    /// snapshots that are being saved or sent are canceled. Committed commands continue to be
+    /// applied for about 250 ms, and all other requests fail as stopped or unknown. Calls into the
+    /// state machine are never interrupted, so `stop` does not resolve while such a call is
+    /// blocked.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// replica.stop().wait()?; // or `.await`
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the stop reason if the replica has failed. If a repair is in progress, this method
+    /// interrupts the repair and returns the error that triggered it.
+    pub fn stop(&self) -> Pending<(), StopReason> {
+        self.handle.signals.stop.cancel();
+        self.handle.signals.stopped.wait()
+    }
+
+    /// Reports corruption that a read has found. If `check` confirms it by failing with
+    /// [`InvalidData`](io::ErrorKind::InvalidData), the replica repairs its state, or stops if it
+    /// cannot be repaired.
+    ///
+    /// `check` runs on the apply thread and inspects the current state machine, so a late report
+    /// about a state that has since been replaced has no effect. It usually repeats the read.
+    pub fn report_corruption(&self, check: impl FnOnce(&M) -> io::Result<()> + Send + 'static) {
+        let call =
+            |applier: &mut Applier<M>| match read_only("check", || check(&applier.state.machine)) {
+                Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                    Err(StopReason::CorruptState(error.to_string().into()))
+                }
+                _ => Ok(()),
+            };
+        self.handle
+            .requests
+            .applier()
+            .send(ApplyWork::Call(None, Box::new(call)));
+    }
+
+    /// Returns whether the replica has stopped serving requests because of a repair.
+    /// [`Status::revision`] is incremented whenever this value changes.
+    pub fn is_repairing(&self) -> bool {
+        self.handle.status.is_repairing()
+    }
+
+    /// Returns the handle through which messages reach this replica, for a custom
+    /// [`Cluster`](crate::transport::Cluster) that shares the application's port. It does not keep
+    /// the replica running.
+    pub fn inbox(&self) -> Inbox {
+        self.handle.inbox.clone()
+    }
+
+    pub(crate) fn new(
+        env: &Env<M>,
+        max_command_bytes: usize,
+        inbox: Inbox,
+        rules: MemberRules,
+    ) -> Self {
+        Self {
+            handle: Arc::new(Handle {
+                requests: env.requests.sender.clone(),
+                status: env.status.clone(),
+                signals: env.signals.clone(),
+                host: env.host.clone(),
+                max_command_bytes,
+                inbox,
+                rules,
+            }),
+        }
+    }
+}
+
+/// Encodes a command and checks that it decodes, because a committed command that no replica can
+/// decode would block the whole cluster.
+fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<Bytes> {
+    let bytes = (M::COMMAND_ENCODING.encode)(command)?;
+    (M::COMMAND_ENCODING.decode)(&bytes)?;
+    Ok(bytes)
+}
+
+fn state_read<M, T: Send + 'static>(
+    index: u64,
+    responder: Responder<T, ReadError>,
+    read: impl FnOnce(&M, u64) -> T + Send + 'static,
+) -> StateRead<M> {
+    StateRead {
+        index,
+        ticket: Some(responder.ticket()),
+        run: Box::new(|machine, applied| {
+            if responder.is_awaited() {
+                // A panic in the caller's closure only fails this read.
+                let value = catch_unwind(AssertUnwindSafe(|| read(machine, applied)));
+                responder.send(value.map_err(|_| ReadError::Panicked));
+            }
+        }),
+    }
+}
+
+impl<M: RawStateMachine> Clone for Replica<M> {
+    fn clone(&self) -> Self {
+        Self {
+            handle: self.handle.clone(),
+        }
+    }
+}
+
+impl<M: RawStateMachine> fmt::Debug for Replica<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replica").field(&self.status()).finish()
+    }
+}
+
+impl<M: RawStateMachine> Drop for Handle<M> {
+    fn drop(&mut self) {
+        self.signals.stop.cancel();
+    }
+}

@@ -1,0 +1,430 @@
+//! The library's part of the replicated state: sessions with their cached responses, and the
+//! current time. It is included in every snapshot.
+//!
+//! It is identical on every replica at a given index, except that a replica may lack a response.
+//! Whether a command is applied must therefore never depend on a response or on its size.
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use littleraft_core::{Codec, DecodeError, SnapshotMeta, codec};
+use minicbor::{Decode, Decoder, Encode, decode};
+
+use super::RequestId;
+use crate::error::ProposeError;
+use crate::state_machine::raw::LibraryState;
+
+/// The maximum number of cached responses per session.
+const ANSWERED_MAX: usize = 1_024;
+/// The maximum number of responses in all sessions, beyond which sessions are evicted.
+const TOTAL_MAX: usize = 1 << 16;
+/// The maximum total size of cached responses. The limit is small because a durable state machine
+/// writes all cached responses to its storage after every batch.
+const BYTES_MAX: usize = 1 << 20;
+
+/// The payload of an entry of kind [`EntryKind::Session`](littleraft_core::EntryKind::Session).
+#[derive(Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+pub enum SessionCommand {
+    /// Registers a session.
+    #[n(0)]
+    Register,
+    /// Applies a session's command exactly once.
+    #[n(1)]
+    RequestId(
+        #[n(0)] RequestId,
+        #[cbor(n(1), with = "codec::payload")] Bytes,
+    ),
+}
+
+/// All sessions of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+pub struct Sessions {
+    #[n(0)]
+    by_id: BTreeMap<u64, SessionState>,
+    /// Session ids by the index of their last use, for LRU eviction.
+    #[cbor(skip)]
+    by_use: BTreeMap<u64, u64>,
+    /// The number of responses in all sessions, and their total size.
+    #[cbor(skip)]
+    count: usize,
+    #[cbor(skip)]
+    bytes: usize,
+    /// The latest entry timestamp.
+    #[n(1)]
+    time: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct SessionState {
+    #[n(0)]
+    used: u64,
+    /// Responses with lower sequence numbers have been discarded.
+    #[n(1)]
+    settled: u64,
+    #[n(2)]
+    answered: BTreeMap<u64, CachedResponse>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct CachedResponse {
+    /// The command's checksum, which distinguishes a retry from a different command with the same
+    /// number.
+    #[n(0)]
+    checksum: u32,
+    /// `None` if the response was discarded or lost, or could not be encoded.
+    #[cbor(n(1), with = "codec::optional_payload")]
+    response: Option<Bytes>,
+}
+
+impl Sessions {
+    /// Advances the time to an entry's timestamp, and returns the resulting time. The time never
+    /// decreases, even if the entry's timestamp is earlier, which can happen if the leader's log
+    /// starts with a snapshot.
+    pub fn advance_time(&mut self, time: u64) -> u64 {
+        self.time = self.time.max(time);
+        self.time
+    }
+
+    /// Returns the latest entry timestamp.
+    pub fn time(&self) -> u64 {
+        self.time
+    }
+
+    /// Registers a session at `index`. If there are then more than `most` sessions, evicts the
+    /// least recently used session.
+    pub fn register(&mut self, id: u64, index: u64, most: usize) {
+        let known = SessionState {
+            used: index,
+            ..SessionState::default()
+        };
+        self.by_id.insert(id, known);
+        self.by_use.insert(index, id);
+        while self.by_id.len() > most {
+            self.forget_oldest();
+        }
+    }
+
+    /// Records that the entry at `index` is an attempt to apply a session command. Returns the
+    /// cached response for a retry, or `None` for the first attempt.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the session or the response has been evicted, or if the sequence number belongs to
+    /// a different command. The command must not be applied in that case.
+    pub fn attempt(
+        &mut self,
+        index: u64,
+        request_id: RequestId,
+        checksum: u32,
+    ) -> Result<Option<Option<Bytes>>, ProposeError> {
+        let RequestId {
+            session, number, ..
+        } = request_id;
+        let known = self.by_id.get_mut(&session);
+        let known = known.ok_or(ProposeError::SessionExpired { session })?;
+        self.by_use.remove(&known.used);
+        self.by_use.insert(index, session);
+        known.used = index;
+        let (count, bytes) = known.settle(request_id.settled);
+        (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
+        // `u64::MAX` has no successor, so it could never be settled.
+        if number < known.settled || number == u64::MAX {
+            return Err(ProposeError::ResponseDiscarded { number });
+        }
+        match known.answered.get(&number) {
+            Some(answered) if answered.checksum != checksum => {
+                Err(ProposeError::SequenceReused { number })
+            }
+            answered => Ok(answered.map(|answered| answered.response.clone())),
+        }
+    }
+
+    /// Caches the response to a first attempt that has just been applied.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the session does not exist. Call [`attempt`](Self::attempt) first.
+    pub fn answered(&mut self, request_id: RequestId, checksum: u32, response: Option<Bytes>) {
+        let known = self.by_id.get_mut(&request_id.session);
+        let known = known.expect("session should exist after `attempt`");
+        let answered = CachedResponse { checksum, response };
+        (self.count, self.bytes) = (self.count + 1, self.bytes + answered.bytes());
+        known.answered.insert(request_id.number, answered);
+        if let Some(&first) = known.answered.keys().next()
+            && known.answered.len() > ANSWERED_MAX
+        {
+            let (count, bytes) = known.settle(first + 1);
+            (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
+        }
+        while self.count > TOTAL_MAX {
+            self.forget_oldest();
+        }
+        if self.bytes > BYTES_MAX {
+            self.discard_responses(request_id);
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        let oldest = self.by_use.pop_first();
+        if let Some(known) = oldest.and_then(|(_, id)| self.by_id.remove(&id)) {
+            self.count -= known.answered.len();
+            self.bytes -= known.bytes();
+        }
+    }
+
+    /// Discards the oldest responses down to half of the limit, which keeps these scans rare. The
+    /// `newest` response is kept if it fits within the limit.
+    fn discard_responses(&mut self, newest: RequestId) {
+        for id in self.by_use.values() {
+            let answered = self
+                .by_id
+                .get_mut(id)
+                .into_iter()
+                .flat_map(|it| &mut it.answered);
+            for (number, answered) in answered {
+                let is_newest = (*id, *number) == (newest.session, newest.number);
+                if self.bytes > if is_newest { BYTES_MAX } else { BYTES_MAX / 2 } {
+                    self.bytes -= answered.response.take().map_or(0, |it| it.len());
+                }
+            }
+        }
+    }
+}
+
+impl SessionState {
+    fn bytes(&self) -> usize {
+        self.answered.values().map(CachedResponse::bytes).sum()
+    }
+
+    /// Discards the responses whose sequence number is below `number`, and returns their count and
+    /// their total size in bytes.
+    fn settle(&mut self, number: u64) -> (usize, usize) {
+        self.settled = self.settled.max(number);
+        let kept = self.answered.split_off(&self.settled);
+        let settled = std::mem::replace(&mut self.answered, kept);
+        (
+            settled.len(),
+            settled.values().map(CachedResponse::bytes).sum(),
+        )
+    }
+}
+
+impl CachedResponse {
+    fn bytes(&self) -> usize {
+        self.response.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// The encoded fields of [`Sessions`], from which the others are computed.
+#[derive(Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct StoredSessions {
+    #[n(0)]
+    by_id: BTreeMap<u64, SessionState>,
+    #[n(1)]
+    time: u64,
+}
+
+impl<'a, C: AsRef<Bytes>> Decode<'a, C> for Sessions {
+    fn decode(decoder: &mut Decoder<'a>, source: &mut C) -> Result<Self, decode::Error> {
+        let StoredSessions { by_id, time } = decoder.decode_with(source)?;
+        Ok(Self {
+            time,
+            by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
+            count: by_id.values().map(|known| known.answered.len()).sum(),
+            bytes: by_id.values().map(SessionState::bytes).sum(),
+            by_id,
+        })
+    }
+}
+
+/// Encodes the state that a durable state machine stores for the library.
+pub fn library_state(base: &SnapshotMeta, sessions: &Sessions) -> LibraryState {
+    let mut out = BytesMut::new();
+    Codec::encode(base, &mut out);
+    Codec::encode(sessions, &mut out);
+    LibraryState(out.freeze())
+}
+
+impl LibraryState {
+    pub(crate) fn read(&self) -> Result<(SnapshotMeta, Sessions), DecodeError> {
+        let mut input = self.0.clone();
+        let base = Codec::decode(&mut input)?;
+        Ok((base, Sessions::from_bytes(input)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The session limit in these tests.
+    const MOST: usize = 4;
+
+    fn request_id(session: u64, number: u64, settled: u64) -> RequestId {
+        RequestId {
+            session,
+            number,
+            settled,
+        }
+    }
+
+    /// Applies a command like the applier does, and returns the new or cached response.
+    fn propose(
+        sessions: &mut Sessions,
+        index: u64,
+        request_id: RequestId,
+        command: u32,
+        response: &'static [u8],
+    ) -> Result<Bytes, ProposeError> {
+        match sessions.attempt(index, request_id, command)? {
+            Some(before) => Ok(before.expect("response should be cached")),
+            None => {
+                let response = Bytes::from_static(response);
+                sessions.answered(request_id, command, Some(response.clone()));
+                Ok(response)
+            }
+        }
+    }
+
+    fn check(sessions: &Sessions) {
+        let bytes: usize = sessions.by_id.values().map(SessionState::bytes).sum();
+        assert_eq!(sessions.bytes, bytes);
+        assert!(bytes <= BYTES_MAX && sessions.by_id.len() <= MOST);
+        let by_use = sessions.by_id.iter().map(|(id, known)| (known.used, *id));
+        assert_eq!(sessions.by_use, by_use.collect());
+        let copy = Sessions::from_bytes(sessions.to_bytes());
+        assert_eq!(copy.as_ref(), Ok(sessions), "sessions should round-trip");
+    }
+
+    #[test]
+    fn p56_retry_returns_the_first_response() {
+        let mut sessions = Sessions::default();
+        sessions.register(5, 5, MOST);
+        let first = propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"first");
+        assert_eq!(first.as_deref(), Ok(&b"first"[..]));
+        check(&sessions);
+        let mut restored =
+            Sessions::from_bytes(sessions.to_bytes()).expect("sessions should decode");
+        let again = propose(&mut restored, 9, request_id(5, 1, 1), 77, b"second");
+        assert_eq!(again.as_deref(), Ok(&b"first"[..]));
+    }
+
+    /// Each invalid attempt fails with a specific error, and is not applied.
+    #[test]
+    fn invalid_attempts_are_rejected() {
+        let mut sessions = Sessions::default();
+        sessions.register(5, 5, MOST);
+        propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
+        propose(&mut sessions, 7, request_id(5, 2, 2), 78, b"2").expect("new command should apply");
+        let cases = [
+            (
+                request_id(4, 1, 1),
+                77,
+                ProposeError::SessionExpired { session: 4 },
+            ),
+            (
+                request_id(5, 1, 1),
+                77,
+                ProposeError::ResponseDiscarded { number: 1 },
+            ),
+            (
+                request_id(5, 2, 2),
+                99,
+                ProposeError::SequenceReused { number: 2 },
+            ),
+            (
+                request_id(5, u64::MAX, 2),
+                80,
+                ProposeError::ResponseDiscarded { number: u64::MAX },
+            ),
+            (
+                request_id(5, 3, 9),
+                80,
+                ProposeError::ResponseDiscarded { number: 3 },
+            ),
+        ];
+        for (index, (request_id, command, error)) in (8..).zip(cases) {
+            let rejected = propose(&mut sessions, index, request_id, command, b"never");
+            assert_eq!(rejected, Err(error));
+            check(&sessions);
+        }
+    }
+
+    #[test]
+    fn least_recently_used_session_is_evicted() {
+        let mut sessions = Sessions::default();
+        let count = MOST as u64;
+        (1..=count).for_each(|index| sessions.register(index, index, MOST));
+        propose(&mut sessions, count + 1, request_id(1, 1, 1), 7, b"used")
+            .expect("session should exist");
+        sessions.register(count + 2, count + 2, MOST);
+        check(&sessions);
+        let expired = propose(&mut sessions, count + 3, request_id(2, 1, 1), 7, b"");
+        assert_eq!(expired, Err(ProposeError::SessionExpired { session: 2 }));
+        let kept = propose(&mut sessions, count + 4, request_id(1, 1, 1), 7, b"");
+        assert_eq!(kept.as_deref(), Ok(&b"used"[..]));
+    }
+
+    #[test]
+    fn cached_responses_are_limited_by_count_and_size() {
+        let mut sessions = Sessions::default();
+        sessions.register(1, 1, MOST);
+        let count = ANSWERED_MAX as u64 + 1;
+        for number in 1..=count {
+            propose(&mut sessions, 1 + number, request_id(1, number, 1), 7, b"")
+                .expect("new command should apply");
+        }
+        check(&sessions);
+        let oldest = propose(&mut sessions, 2 * count, request_id(1, 1, 1), 7, b"");
+        assert_eq!(oldest, Err(ProposeError::ResponseDiscarded { number: 1 }));
+        let large: &'static [u8] = &[7; BYTES_MAX / 2];
+        sessions.register(3 * count, 3 * count, MOST);
+        for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
+            let (index, request_id) = (3 * count + number, request_id(3 * count, number, settled));
+            propose(&mut sessions, index, request_id, 7, large).expect("new command should apply");
+            check(&sessions);
+        }
+        assert_eq!(sessions.by_id.len(), 2, "sizes should evict no session");
+        let mut retry =
+            |number| sessions.attempt(4 * count + number, request_id(3 * count, number, 1), 7);
+        assert_eq!(retry(1), Ok(Some(None)), "the response should be discarded");
+        assert_eq!(retry(3), Ok(Some(Some(large.into()))));
+    }
+
+    #[test]
+    fn lost_responses_do_not_change_the_eviction() {
+        let evicted = |response: Option<Bytes>| {
+            let (mut sessions, count) = (Sessions::default(), 2 * TOTAL_MAX as u64);
+            for index in 0..count {
+                let (id, number) = (index / 512, index % 512 + 1);
+                if number == 1 {
+                    sessions.register(id, 2 * index, usize::MAX);
+                }
+                assert_eq!(
+                    sessions.attempt(2 * index + 1, request_id(id, number, 1), 7),
+                    Ok(None)
+                );
+                sessions.answered(request_id(id, number, 1), 7, response.clone());
+            }
+            sessions.by_id.into_keys().next()
+        };
+        assert_eq!(
+            [None, Some(vec![0; 100].into())].map(evicted),
+            [Some(128); 2]
+        );
+    }
+
+    #[test]
+    fn evicted_session_is_removed() {
+        let mut sessions = Sessions::default();
+        sessions.register(5, 5, MOST);
+        propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
+        sessions.forget_oldest();
+        assert_eq!(sessions, Sessions::default());
+    }
+}

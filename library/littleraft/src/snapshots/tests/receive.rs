@@ -1,0 +1,274 @@
+//! Tests that a received snapshot only becomes visible if it is complete and consistent.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use futures_channel::mpsc;
+use littleraft_core::Codec;
+use littleraft_core::message::{Content, InstallSnapshot, SnapshotOutcome};
+use littleraft_core::{LogId, MemberId, Membership, ReplicaId, SnapshotMeta};
+
+use crate::raw::Snapshot;
+use crate::replicated::stream::FullSnapshot;
+use crate::session::table::Sessions;
+use crate::snapshots::receive::SnapshotReceiver;
+use crate::tests::fixture::WorkerEnv;
+use crate::workers::Report;
+
+const AT: LogId = LogId { term: 1, index: 5 };
+const LEADER: MemberId = MemberId {
+    replica: ReplicaId(2),
+    directory_id: 2,
+};
+const NEXT_LEADER: MemberId = MemberId {
+    replica: ReplicaId(3),
+    directory_id: 3,
+};
+
+struct Receiver {
+    env: WorkerEnv,
+    chunks: mpsc::Sender<(MemberId, Box<InstallSnapshot>)>,
+}
+
+impl Receiver {
+    fn new() -> Self {
+        Self {
+            env: WorkerEnv::new(),
+            chunks: mpsc::channel(0).0,
+        }
+    }
+
+    fn take(&mut self, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
+        if self.chunks.is_closed() {
+            let (sender, chunks) = mpsc::channel(1);
+            self.chunks = sender;
+            let receiver = SnapshotReceiver {
+                files: self.env.storage.files.clone(),
+                stager: None,
+                workers: self.env.workers.clone(),
+            };
+            receiver.spawn(chunks);
+        }
+        self.chunks.try_send((from, chunk.into())).unwrap();
+        self.env.tasks.run();
+        match &self.env.reports.take_all()[..] {
+            [Report::ChunkStored(.., reply)] => reply.outcome,
+            _ => panic!("expected the result of storing a chunk"),
+        }
+    }
+
+    fn received(&self) -> Option<Vec<u8>> {
+        let mut stream = self.env.storage.files.open(AT).ok()?;
+        let mut read = Vec::new();
+        stream
+            .read_to_end(&mut read)
+            .expect("reading from memory should succeed");
+        Some(read)
+    }
+}
+
+pub(super) fn intact_stream(state: &str) -> Vec<u8> {
+    let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
+    let sessions = Sessions::default().to_bytes();
+    let written = FullSnapshot { sessions, view }.write_to(&mut stream);
+    written.expect("writing to memory should succeed");
+    stream
+}
+
+fn stored(stream: &[u8]) -> Content {
+    let trailer = stream.last_chunk().expect("stream should have a trailer");
+    Content::Stored {
+        length: stream.len() as u64,
+        checksum: u32::from_le_bytes(*trailer),
+    }
+}
+
+/// Returns `stream[range]` as a chunk of `content`.
+pub(super) fn chunk(
+    content: Content,
+    stream: &[u8],
+    range: std::ops::Range<usize>,
+) -> InstallSnapshot {
+    InstallSnapshot {
+        number: 1,
+        base: SnapshotMeta {
+            position: AT,
+            ..SnapshotMeta::default()
+        },
+        content,
+        offset: range.start as u64,
+        data: Bytes::copy_from_slice(&stream[range.clone()]),
+        done: range.end == stream.len(),
+    }
+}
+
+fn probe(chunk: &InstallSnapshot) -> InstallSnapshot {
+    InstallSnapshot {
+        offset: 0,
+        data: Bytes::new(),
+        done: false,
+        ..chunk.clone()
+    }
+}
+
+#[test]
+fn received_snapshot_is_intact_or_absent() {
+    let mut receiver = Receiver::new();
+    let intact = intact_stream("a state");
+    for place in 0..intact.len() {
+        let mut bad = intact.clone();
+        bad[place] ^= 1;
+        let content = Content::Streamed(place as u64);
+        receiver.take(LEADER, chunk(content, &bad, 0..9));
+        let outcome = receiver.take(LEADER, chunk(content, &bad, 9..bad.len()));
+        assert_eq!(outcome, SnapshotOutcome::Rejected, "byte {place}");
+        assert_eq!(receiver.received(), None, "byte {place}");
+    }
+    let content = stored(&intact);
+    receiver.take(LEADER, chunk(content, &intact, 0..9));
+    let outcome = receiver.take(LEADER, chunk(content, &intact, 9..intact.len()));
+    assert!(outcome == SnapshotOutcome::Received);
+    assert_eq!(receiver.received(), Some(intact));
+}
+
+#[test]
+fn stored_snapshot_can_be_resumed_by_another_sender() {
+    let mut receiver = Receiver::new();
+    let stream = intact_stream("a state");
+    let content = stored(&stream);
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    let rest = chunk(content, &stream, 9..stream.len());
+    let other = InstallSnapshot { number: 77, ..rest };
+    let outcome = receiver.take(NEXT_LEADER, probe(&other));
+    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    let outcome = receiver.take(NEXT_LEADER, other);
+    assert!(outcome == SnapshotOutcome::Received);
+    assert_eq!(receiver.received(), Some(stream));
+}
+
+#[test]
+fn chunks_of_different_snapshots_are_never_mixed() {
+    let (one, two) = (intact_stream("one state"), intact_stream("the state"));
+    assert_eq!(one.len(), two.len());
+    let mut members = SnapshotMeta {
+        position: AT,
+        membership: Membership::default(),
+        ..SnapshotMeta::default()
+    };
+    members.membership.version = 7;
+    let with_other_members = InstallSnapshot {
+        base: members,
+        ..chunk(stored(&one), &two, 9..two.len())
+    };
+    for (what, from, other) in [
+        ("stored", LEADER, chunk(stored(&two), &two, 9..two.len())),
+        (
+            "streamed",
+            LEADER,
+            chunk(Content::Streamed(1), &two, 9..two.len()),
+        ),
+        ("other membership", LEADER, with_other_members),
+    ] {
+        let mut receiver = Receiver::new();
+        receiver.take(LEADER, chunk(stored(&one), &one, 0..9));
+        let outcome = receiver.take(from, other.clone());
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: the second snapshot should be empty"
+        );
+        let rest = chunk(stored(&one), &one, 9..one.len());
+        let outcome = receiver.take(LEADER, probe(&rest));
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(9),
+            "{what}: the first snapshot should be kept"
+        );
+        let outcome = receiver.take(from, probe(&other));
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: the second snapshot should start"
+        );
+        let outcome = receiver.take(LEADER, rest);
+        assert_eq!(
+            outcome,
+            SnapshotOutcome::Stored(0),
+            "{what}: the first snapshot should be discarded"
+        );
+        assert_eq!(receiver.received(), None);
+    }
+}
+
+#[test]
+fn streamed_snapshot_can_only_be_resumed_by_its_sender() {
+    let mut receiver = Receiver::new();
+    let stream = intact_stream("a state");
+    let content = Content::Streamed(1);
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    let rest = chunk(content, &stream, 9..stream.len());
+    let outcome = receiver.take(LEADER, probe(&rest));
+    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    let outcome = receiver.take(NEXT_LEADER, probe(&rest));
+    assert_eq!(outcome, SnapshotOutcome::Stored(0));
+}
+
+#[test]
+fn invalid_chunks_are_rejected() {
+    let mut receiver = Receiver::new();
+    let stream = intact_stream("a state");
+    let content = stored(&stream);
+    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    let beyond = InstallSnapshot {
+        offset: u64::MAX,
+        ..chunk(content, &stream, 9..stream.len())
+    };
+    assert_eq!(receiver.take(LEADER, beyond), SnapshotOutcome::Stored(9));
+    let too_long = InstallSnapshot {
+        offset: 9,
+        ..chunk(content, &stream, 0..stream.len())
+    };
+    assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Rejected);
+    let endless = Content::Stored {
+        length: u64::MAX,
+        checksum: 7,
+    };
+    let outcome = receiver.take(LEADER, chunk(endless, &stream, 0..9));
+    assert_eq!(
+        outcome,
+        SnapshotOutcome::Stored(9),
+        "no space should be reserved for the announced length"
+    );
+}
+
+/// A power failure can corrupt a partial snapshot arbitrarily.
+#[test]
+fn partial_snapshot_is_resumed_unless_corrupt() {
+    let mut receiver = Receiver::new();
+    let stream = intact_stream("a state");
+    let [first, rest] = [0..9, 9..stream.len()].map(|range| chunk(stored(&stream), &stream, range));
+    for (is_corrupt, expected) in [
+        (true, SnapshotOutcome::Rejected),
+        (false, SnapshotOutcome::Received),
+    ] {
+        assert_eq!(
+            receiver.take(LEADER, first.clone()),
+            SnapshotOutcome::Stored(9)
+        );
+        receiver.env.tasks.crash();
+        if is_corrupt {
+            receiver.env.disk.corrupt_snapshot(|length| length - 1);
+        }
+        receiver.env = receiver.env.restart();
+        assert_eq!(
+            receiver.take(NEXT_LEADER, probe(&rest)),
+            SnapshotOutcome::Stored(9)
+        );
+        assert_eq!(receiver.take(NEXT_LEADER, rest.clone()), expected);
+        assert_eq!(
+            receiver.take(NEXT_LEADER, probe(&rest)),
+            SnapshotOutcome::Stored(0),
+            "no partial snapshot should remain"
+        );
+    }
+}

@@ -1,0 +1,90 @@
+//! The unanswered messages of a snapshot transfer.
+//!
+//! A follower stores chunks only in order, so all chunks after a lost one are resent (go-back-N).
+//! The window grows only while the round-trip time stays close to its minimum, as in TCP Vegas. A
+//! transfer therefore fills a long link, but builds no queue that would delay the other followers.
+
+use std::collections::VecDeque;
+
+use littleraft_core::message::InstallSnapshot;
+
+/// The maximum number of chunks in a window, which limits its memory to 8 MiB.
+const CHUNKS_MAX: usize = 16;
+
+pub(super) struct Window {
+    /// Oldest first.
+    in_flight: VecDeque<InFlight>,
+    /// The offset of the next chunk. There is none before the first reply and after the last chunk.
+    next_offset: Option<u64>,
+    size: usize,
+    round_trip_min: u64,
+}
+
+struct InFlight {
+    number: u64,
+    sent_at: u64,
+    /// The offset that the reply to a chunk reports, unless a chunk was lost.
+    end: Option<u64>,
+}
+
+impl Window {
+    /// Creates a window that waits for the reply to the probe with this number.
+    pub(super) fn new(number: u64, now: u64) -> Self {
+        let probe = InFlight {
+            number,
+            sent_at: now,
+            end: None,
+        };
+        Self {
+            in_flight: [probe].into(),
+            next_offset: None,
+            size: 1,
+            round_trip_min: u64::MAX,
+        }
+    }
+
+    /// Returns the offset of the next chunk, if the window has room for it.
+    pub(super) fn next_offset(&self) -> Option<u64> {
+        self.next_offset
+            .filter(|_| self.in_flight.len() < self.size)
+    }
+
+    pub(super) fn last_in_flight(&self) -> Option<u64> {
+        Some(self.in_flight.back()?.number)
+    }
+
+    /// Returns `false` for the number of a late or duplicate reply.
+    pub(super) fn awaits(&self, number: u64) -> bool {
+        self.in_flight
+            .iter()
+            .any(|message| message.number == number)
+    }
+
+    pub(super) fn sent(&mut self, now: u64, chunk: &InstallSnapshot) {
+        self.next_offset = (!chunk.done).then(|| chunk.end());
+        self.in_flight.push_back(InFlight {
+            number: chunk.number,
+            sent_at: now,
+            end: Some(chunk.end()),
+        });
+    }
+
+    /// Handles the awaited reply that the follower has stored all bytes before `offset`.
+    pub(super) fn stored(&mut self, now: u64, number: u64, offset: u64) {
+        self.in_flight.retain(|message| message.number >= number);
+        let message = self.in_flight.pop_front().expect("reply should be awaited");
+        let round_trip = now - message.sent_at;
+        self.round_trip_min = self.round_trip_min.min(round_trip);
+        if message.end != Some(offset) {
+            self.in_flight.clear();
+            self.size = 1;
+        } else if round_trip < 2 * self.round_trip_min {
+            self.size = CHUNKS_MAX.min(self.size + 1);
+        } else {
+            self.size = 1.max(self.size - 1);
+        }
+        if self.in_flight.is_empty() {
+            self.next_offset = Some(offset);
+        }
+    }
+}

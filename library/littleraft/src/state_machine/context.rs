@@ -1,0 +1,41 @@
+//! The log entry that a state machine is applying.
+
+use std::time::SystemTime;
+
+use littleraft_core::LogId;
+
+use crate::time::from_unix_nanos;
+
+/// Describes the log entry that is being applied. It is identical on every replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Context {
+    /// The entry's index in the log.
+    pub index: u64,
+    /// The term in which the entry was appended.
+    pub term: u64,
+    /// The time at which the leader appended the entry. Use it instead of the system clock.
+    ///
+    /// Entry timestamps never decrease, even across leader changes, and advance at the rate of a
+    /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
+    /// 100 ms per second.
+    pub time: SystemTime,
+}
+
+impl Context {
+    /// Creates a context with term 1, for unit tests of a state machine.
+    pub fn new(index: u64, time: SystemTime) -> Self {
+        Self {
+            index,
+            term: 1,
+            time,
+        }
+    }
+
+    pub(crate) fn at(position: LogId, time: u64) -> Self {
+        Self {
+            term: position.term,
+            ..Self::new(position.index, from_unix_nanos(time))
+        }
+    }
+}

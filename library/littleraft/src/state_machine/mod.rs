@@ -1,0 +1,209 @@
+//! The typed state machine, and its implementation of the raw trait.
+
+mod chunks;
+pub(crate) mod context;
+pub(crate) mod encoding;
+pub(crate) mod raw;
+mod snapshot;
+pub(crate) mod witness;
+
+use std::io::{self, Read};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use littleraft_core::LeaderQuery;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use self::context::Context;
+use self::encoding::Encoding;
+use self::raw::InMemory;
+use self::snapshot::SerdeSnapshot;
+use crate::error::INCOMPATIBLE_HINT;
+
+/// The state to replicate, and the commands that change it (Raft §2).
+///
+/// The state is kept in memory. The library logs every command, and occasionally serializes the
+/// state as a snapshot. After a restart, it rebuilds the state from the latest snapshot and the
+/// log. Only [`apply`](Self::apply) is required:
+///
+/// ```
+/// use littleraft::{Context, StateMachine};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// impl StateMachine for Counter {
+///     type Command = u64;
+///     type Response = u64;
+///
+///     fn apply(&mut self, add: u64, _: &Context) -> u64 {
+///         self.0 = self.0.saturating_add(add);
+///         self.0
+///     }
+/// }
+/// ```
+///
+/// Commands, responses and the state are encoded as MessagePack with field names. A command whose
+/// encoding cannot be decoded is rejected when it is proposed. MessagePack cannot distinguish
+/// `Some(None)` or `Some(())` from `None`, so these values fail to encode. Encoding also fails if a
+/// value is nested more than 128 levels deep, or 256 levels for the state.
+///
+/// A replica stops applying at a command or a snapshot with a field or variant that its types lack.
+/// Read the guide's section "Upgrade a state machine" before you change these types.
+///
+/// serde encodes a `Vec<u8>` one number at a time, which is about ten times slower than a `String`.
+/// Mark such a field with `#[serde(with = "serde_bytes")]`, or use `serde_bytes::ByteBuf`.
+///
+/// To use another encoding or to keep the state on disk, implement
+/// [`RawStateMachine`](raw::RawStateMachine) instead.
+pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
+    /// A request to change the state.
+    type Command: Serialize + DeserializeOwned + Send + 'static;
+    /// The result of a command.
+    type Response: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Whether to verify that each snapshot can be decoded before the log is compacted.
+    ///
+    /// If decoding fails, the replica keeps its log and reports the error. The check temporarily
+    /// holds a decoded copy of the state in memory, in place of its encoding.
+    const VERIFY_SNAPSHOTS: bool = true;
+
+    /// Applies a committed command, and returns the response for the caller that proposed it.
+    ///
+    /// It runs on every replica and again after a restart, so it must be deterministic and must
+    /// not have external side effects. In particular, use [`Context::time`] instead of the system
+    /// clock, and don't depend on random numbers or on the iteration order of a `HashMap`.
+    ///
+    /// A panic stops every replica that reaches the command, so return an error in the response if
+    /// a command is invalid. Don't wait for a replica here, because that would deadlock.
+    fn apply(&mut self, command: Self::Command, context: &Context) -> Self::Response;
+
+    /// Returns the time at which [`on_timer`](Self::on_timer) should be called, if any. The library
+    /// checks it after each batch of commands, so timers survive restarts and failovers.
+    ///
+    /// ```
+    /// # use std::collections::BTreeMap;
+    /// # use std::time::{Duration, SystemTime};
+    /// # use littleraft::{Context, StateMachine};
+    /// /// Leases that expire after ten seconds.
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Leases(BTreeMap<String, SystemTime>);
+    ///
+    /// impl StateMachine for Leases {
+    ///     type Command = String;
+    ///     type Response = ();
+    ///
+    ///     fn apply(&mut self, holder: String, context: &Context) {
+    ///         self.0.insert(holder, context.time + Duration::from_secs(10));
+    ///     }
+    ///
+    ///     fn next_deadline(&self) -> Option<SystemTime> {
+    ///         self.0.values().min().copied()
+    ///     }
+    ///
+    ///     fn on_timer(&mut self, context: &Context) {
+    ///         self.0.retain(|_, expiry| *expiry > context.time);
+    ///     }
+    /// }
+    /// ```
+    fn next_deadline(&self) -> Option<SystemTime> {
+        None
+    }
+
+    /// Handles the timer, once [`Context::time`] has reached
+    /// [`next_deadline`](Self::next_deadline).
+    ///
+    /// This method runs at the same log index on every replica, and must follow the same rules as
+    /// [`apply`](Self::apply).
+    fn on_timer(&mut self, context: &Context) {
+        let _ = context;
+    }
+
+    /// Returns a hash of the state, which enables the detection of diverged replicas.
+    ///
+    /// Replicas periodically compare their digests at the same index, and report a difference in
+    /// `Status::digest_mismatch`. They keep running unless `Config::stop_on_divergence` is set. No
+    /// commands are applied while this method runs, so maintain the hash incrementally if the state
+    /// is large.
+    fn digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Answers a leader query (`Replica::query_leader`), which bypasses the log.
+    ///
+    /// Only the leader is queried, so the answer may depend on data that is not replicated. A
+    /// panic fails only the query.
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        let _ = query;
+        Bytes::new()
+    }
+
+    /// Returns a copy of the state that the library serializes in the background.
+    ///
+    /// By default, there is no copy, and commands and reads wait while the state is serialized.
+    /// Return `Some(self.clone())` if that pause is too long and cloning is much faster.
+    ///
+    /// **Later commands must not change what the copy serializes.** A clone that shares an
+    /// `Arc<Mutex<_>>` or an atomic with the state breaks this rule, and those commands would be
+    /// applied twice after a restart. Sharing immutable data, such as an `Arc<str>`, is safe.
+    fn clone_for_snapshot(&self) -> Option<Self> {
+        None
+    }
+
+    /// Replaces the state with one that was decoded from a snapshot, or with the cluster's initial
+    /// state. Every replica calls it before its first command.
+    ///
+    /// Override it to keep local fields that are marked `#[serde(skip)]`, such as channels.
+    fn restore(&mut self, snapshot: Self) {
+        *self = snapshot;
+    }
+}
+
+impl<M: StateMachine> raw::RawStateMachine for M {
+    type Kind = InMemory;
+    type Command = <M as StateMachine>::Command;
+    type Response = <M as StateMachine>::Response;
+    type Snapshot = SerdeSnapshot<M>;
+
+    const COMMAND_ENCODING: Encoding<Self::Command> = Encoding::MESSAGE_PACK;
+    const RESPONSE_ENCODING: Option<Encoding<Self::Response>> = Some(Encoding::MESSAGE_PACK);
+
+    fn apply(&mut self, command: Self::Command, context: &Context) -> io::Result<Self::Response> {
+        Ok(StateMachine::apply(self, command, context))
+    }
+
+    fn snapshot(&self) -> io::Result<SerdeSnapshot<M>> {
+        match self.clone_for_snapshot() {
+            Some(copy) => Ok(SerdeSnapshot::from_copy(copy, M::VERIFY_SNAPSHOTS)),
+            None => SerdeSnapshot::encode(self, M::VERIFY_SNAPSHOTS),
+        }
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
+        let state = snapshot::decode(snapshot).map_err(|error| {
+            io::Error::other(format!(
+                "cannot decode the snapshot: {error}; {INCOMPATIBLE_HINT}"
+            ))
+        })?;
+        StateMachine::restore(self, state);
+        Ok(())
+    }
+
+    fn next_deadline(&self) -> Option<SystemTime> {
+        StateMachine::next_deadline(self)
+    }
+
+    fn on_timer(&mut self, context: &Context) {
+        StateMachine::on_timer(self, context);
+    }
+
+    fn digest(&self) -> Option<u64> {
+        StateMachine::digest(self)
+    }
+
+    fn handle_query(&self, query: &LeaderQuery) -> Bytes {
+        StateMachine::handle_query(self, query)
+    }
+}

@@ -1,0 +1,131 @@
+//! The snapshot files of a data directory, of which the two newest are kept.
+
+use std::io::{self, BufWriter, Write};
+
+use littleraft_core::{LogId, Restored, SnapshotMeta};
+use littleraft_wal::{Corruption, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+
+use crate::error::StorageError;
+use crate::state_machine::raw::Snapshot;
+
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// A handle to the snapshot files, which any task may use.
+#[derive(Clone)]
+pub struct SnapshotFiles {
+    store: SnapshotStore,
+    /// The corruption in the newest snapshot, if no intact one covers the compacted entries.
+    corruption: Option<Corruption>,
+}
+littleraft_core::impl_debug!(SnapshotFiles);
+
+impl SnapshotFiles {
+    /// Returns the files, and the newest intact snapshot.
+    ///
+    /// Newer snapshots that are corrupt or unreadable are deleted, so that they do not count toward
+    /// the two retained ones. If no intact snapshot covers the compacted entries, nothing is deleted.
+    pub(super) fn recover(
+        store: SnapshotStore,
+        log: &Restored,
+    ) -> Result<(Self, Option<SnapshotMeta>), SnapshotError> {
+        // A durable state machine may need no snapshot, so `reconcile` checks the coverage.
+        let found = store.newest(LogId::default())?;
+        for corruption in &found.corrupt {
+            tracing::error!(%corruption, "skipping corrupt snapshot");
+        }
+        let newest = found.snapshot.map(|snapshot| snapshot.base().clone());
+        let newest_index = newest.as_ref().map_or(0, |base| base.position.index);
+        let mut skipped = store.list()?;
+        skipped.retain(|position| position.index > newest_index);
+        let is_covered = newest_index >= log.base.position.index;
+        if let Some(error) = found.unreadable {
+            // The snapshot may be intact, so the log must contain all of its entries.
+            if !is_covered || skipped.iter().any(|position| position.index > log.last) {
+                return Err(error);
+            }
+            tracing::error!(%error, "skipping unreadable snapshot");
+        }
+        if is_covered {
+            skipped
+                .into_iter()
+                .try_for_each(|position| store.remove(position))?;
+        }
+        let corruption = found.corrupt.into_iter().next().filter(|_| !is_covered);
+        Ok((Self { store, corruption }, newest))
+    }
+
+    /// Writes a view, and atomically makes it durable and visible.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the disk or the view fails, in which case the partial file is deleted.
+    pub fn save(&self, base: &SnapshotMeta, view: &mut dyn Snapshot) -> Result<(), StorageError> {
+        let mut file = self.store.begin(base).map_err(snapshot_failed)?;
+        let mut buffer = BufWriter::with_capacity(BUFFER_BYTES, FileWriter(&mut file));
+        let written = view.write_to(&mut buffer).and_then(|()| buffer.flush());
+        drop(buffer);
+        written
+            .map_err(|error| StorageError::fatal(format!("cannot write a snapshot: {error}")))?;
+        file.finish().map(drop).map_err(snapshot_failed)
+    }
+
+    /// Starts or resumes the file of an incoming snapshot.
+    pub(crate) fn receive(&self, base: &SnapshotMeta, name: &str) -> io::Result<SnapshotWriter> {
+        self.store.receive(base, name).map_err(io::Error::other)
+    }
+
+    /// Opens a snapshot. If it is corrupt, a read fails by the time its end is reached.
+    pub(crate) fn open(&self, position: LogId) -> Result<SnapshotReader, StorageError> {
+        self.store
+            .at(position)
+            .map_err(|error| match (error, self.corruption.clone()) {
+                // The snapshot was deleted in favor of newer ones, which are corrupt.
+                (SnapshotError::Missing { log_base, .. }, Some(corruption)) => {
+                    snapshot_failed(SnapshotError::Unusable {
+                        corruption,
+                        log_base,
+                    })
+                }
+                (error, _) => snapshot_failed(error),
+            })
+    }
+
+    pub(crate) fn verify(&self, position: LogId) -> Result<(), StorageError> {
+        io::copy(&mut self.open(position)?, &mut io::sink())?;
+        Ok(())
+    }
+
+    /// Returns the size of a snapshot in bytes, or zero if it cannot be opened.
+    pub(crate) fn size(&self, position: LogId) -> usize {
+        let length = self.open(position).map_or(0, |file| file.length());
+        length.try_into().unwrap_or(usize::MAX)
+    }
+
+    pub(crate) fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
+        let listed = self.store.list().map_err(snapshot_failed)?.into_iter();
+        let mut old = listed.filter(|position| position.index <= index);
+        old.try_for_each(|position| self.store.remove(position))
+            .map_err(snapshot_failed)
+    }
+}
+
+struct FileWriter<'a>(&'a mut SnapshotWriter);
+
+impl Write for FileWriter<'_> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        self.0.write(data).map_err(io::Error::other)?;
+        Ok(data.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(super) fn snapshot_failed(error: SnapshotError) -> StorageError {
+    match error {
+        SnapshotError::NoSpace { .. } => StorageError::no_space(error),
+        SnapshotError::Unusable { .. } => StorageError::Corrupt(error.to_string().into()),
+        other => StorageError::fatal(other),
+    }
+}

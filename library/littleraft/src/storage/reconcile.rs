@@ -1,0 +1,213 @@
+//! Reconciles the log, the snapshots and the state machine at startup.
+
+use std::io;
+
+use littleraft_core::{Entry, Membership, Restored, SnapshotMeta};
+
+use super::Storage;
+use crate::error::{StartError, StorageError};
+use crate::replicated::stream;
+use crate::session::table::{Sessions, library_state};
+use crate::state_machine::raw::{Kind, RawStateMachine};
+
+/// Restores `machine` to the newest stored state, and aligns the log with that state. Returns its
+/// position and its sessions.
+///
+/// A crash can occur after a received snapshot has become durable but before the log has been
+/// reset. In that case, the snapshot (or a durable state machine restored from it) is ahead of the
+/// log or conflicts with the log, so this function resets the log.
+///
+/// # Errors
+///
+/// Fails if the snapshot that the log continues from is missing or corrupt, if the state machine
+/// cannot be restored, or if the state machine has applied entries that the log has lost.
+pub(crate) fn reconcile<M: RawStateMachine>(
+    machine: &mut M,
+    storage: &mut Storage,
+) -> Result<(SnapshotMeta, Sessions), StartError> {
+    let restored = &storage.restored;
+    if M::Kind::IS_WITNESS {
+        return Ok((restored.base.clone(), Sessions::default()));
+    }
+    let own = persisted_meta(machine, &restored.base)?;
+    let (at, sessions) = if snapshot_needed(machine, &own.0, storage) {
+        restore_newest(machine, storage)?.unwrap_or(own)
+    } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
+        return Err(StartError::ExistingState);
+    } else {
+        own
+    };
+    if at.position.index < restored.base.position.index {
+        let stored = storage.snapshot.as_ref().map(|snapshot| snapshot.position);
+        let (begins, ends) = (
+            restored.base.position,
+            at.position.max(stored.unwrap_or_default()),
+        );
+        let corruption = storage
+            .files
+            .verify(begins)
+            .map_or_else(|error| error.to_string(), |()| "it was not restored".into());
+        return Err(StartError::CorruptState(format!(
+            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
+             missing or corrupt ({corruption})"
+        )));
+    }
+    check_same_cluster(&at, storage)?;
+    let is_in_log = restored.term_at(at.position.index) == Some(at.position.term);
+    if !is_in_log {
+        check_no_entries_lost(&at, storage)?;
+    }
+    let last = if is_in_log {
+        restored.last
+    } else {
+        at.position.index
+    };
+    let applied = stored_index(machine, last)?.max(at.position.index);
+    if !is_in_log {
+        storage.reset_log(&at)?;
+    }
+    let hard_state = &mut storage.restored.hard_state;
+    hard_state.committed = hard_state.committed.max(applied);
+    Ok((at, sessions))
+}
+
+/// Returns whether a durable state machine has data, although it has never been committed.
+///
+/// # Errors
+///
+/// Fails if the state machine fails.
+pub(crate) fn has_unreplicated_data<M: RawStateMachine>(machine: &M) -> Result<bool, StartError> {
+    if M::Kind::last_persisted(machine).is_some_and(|(position, _)| position.index > 0) {
+        return Ok(false);
+    }
+    let is_empty = M::Kind::is_empty(machine).map_err(|error| StartError::Machine(error.into()))?;
+    Ok(!is_empty || M::Kind::applied_index(machine) > Some(0))
+}
+
+/// Returns the index up to which the state machine has stored commands by itself.
+///
+/// Commands up to that index are not applied again, so an index from another log would drop them.
+fn stored_index<M: RawStateMachine>(machine: &M, last: u64) -> Result<u64, StartError> {
+    match M::Kind::applied_index(machine).unwrap_or(0) {
+        index if index <= last => Ok(index),
+        _ if last == 0 => Err(StartError::ExistingState),
+        index => {
+            let text = format!(
+                "`applied_index` returns {index}, but the log ends at {last}; a state that was restored \
+                 from a backup must reset it to zero"
+            );
+            Err(StartError::Machine(io::Error::other(text).into()))
+        }
+    }
+}
+
+/// Checks that the state at `at` belongs to the same cluster as the log.
+fn check_same_cluster(at: &SnapshotMeta, storage: &Storage) -> Result<(), StartError> {
+    // After a quorum-loss recovery, the log has more than one cluster id.
+    let (log, cluster) = (&storage.restored, at.membership.cluster);
+    let mut memberships = log.memberships.iter().filter_map(Entry::membership);
+    let is_same = cluster == storage.identity.cluster
+        || cluster == log.base.membership.cluster
+        || memberships.any(|membership| membership.cluster == cluster)
+        || storage.snapshot.as_ref() == Some(at);
+    is_same.then_some(()).ok_or(StartError::ForeignState)
+}
+
+/// Checks that the log has not lost entries. Called when the log does not contain `at`, the last
+/// applied entry.
+///
+/// A replica applies an entry only after syncing it to its own log, so this situation is valid only
+/// if the state came from a snapshot. Otherwise, the log has
+/// lost that entry, and possibly later entries and a vote as well, so the replica must not vote.
+fn check_no_entries_lost(at: &SnapshotMeta, storage: &Storage) -> Result<(), StorageError> {
+    let log = &storage.restored;
+    let newest_snapshot = storage.snapshot.as_ref();
+    let from_snapshot =
+        newest_snapshot.is_some_and(|snapshot| snapshot.position.index >= at.position.index);
+    if from_snapshot {
+        return Ok(());
+    }
+    let text = format!(
+        "the log has lost entries: the state machine has applied {}, which is not in the log (last \
+         index: {}), so its state may be the newest copy",
+        at.position, log.last
+    );
+    Err(StorageError::Corrupt(text.into()))
+}
+
+/// Returns the position and sessions that a durable state machine has persisted.
+///
+/// # Errors
+///
+/// Fails if its library state is corrupt.
+pub fn persisted_meta<M: RawStateMachine>(
+    machine: &M,
+    log: &SnapshotMeta,
+) -> Result<(SnapshotMeta, Sessions), StartError> {
+    let begin = SnapshotMeta {
+        membership: log.membership.clone(),
+        ..SnapshotMeta::default()
+    };
+    match M::Kind::last_persisted(machine) {
+        Some((position, library)) if position.index > 0 => {
+            let (base, sessions) = library.read().map_err(|error| {
+                let text = format!("the state machine has no valid library state: {error}");
+                StartError::CorruptState(text)
+            })?;
+            if base.position != position {
+                let text = format!(
+                    "`last_persisted` returns the position {position} with the library state of {}; a state \
+                     machine that stores each command by itself must implement `applied_index`",
+                    base.position
+                );
+                return Err(StartError::Machine(io::Error::other(text).into()));
+            }
+            Ok((base, sessions))
+        }
+        _ => Ok((begin, Sessions::default())),
+    }
+}
+
+fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, storage: &Storage) -> bool {
+    let Some(newest) = storage.snapshot.as_ref() else {
+        return false;
+    };
+    let ahead = newest.position.index > own.position.index;
+    let log = &storage.restored;
+    let own_is_in_log = own.position.index >= log.base.position.index;
+    let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
+    // A snapshot that ends before the start of the log cannot be used, so keep the state unchanged.
+    let is_followed = newest.position.index >= log.base.position.index;
+    ahead
+        && is_followed
+        && (M::Kind::last_persisted(machine).is_none() || !own_is_in_log || !log_reaches)
+}
+
+/// Restores the newest snapshot. The storage has already skipped corrupt ones.
+fn restore_newest<M: RawStateMachine>(
+    machine: &mut M,
+    storage: &Storage,
+) -> Result<Option<(SnapshotMeta, Sessions)>, StartError> {
+    let Some(base) = storage.snapshot.as_ref() else {
+        return Ok(None);
+    };
+    let stream = storage.files.open(base.position)?;
+    let sessions = match stream::restore(machine, stream) {
+        // The snapshot refers to staged data that no longer exists.
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound && M::Kind::stager(machine).is_some() =>
+        {
+            return Ok(None);
+        }
+        restored => restored.map_err(|error| StartError::Machine(error.into()))?,
+    };
+    M::Kind::commit(machine, base.position, &library_state(base, &sessions))
+        .map_err(|error| StartError::Machine(error.into()))?;
+    Ok(Some((base.clone(), sessions)))
+}
+
+/// Returns the membership in effect at the end of the log.
+pub fn newest_membership(log: &Restored) -> Membership {
+    let newest = log.memberships.last().and_then(Entry::membership);
+    newest.unwrap_or_else(|| log.base.membership.clone())
+}

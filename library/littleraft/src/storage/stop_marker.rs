@@ -1,0 +1,63 @@
+//! Keeps a replica from starting again if its state has diverged or belongs to a duplicate cluster,
+//! because such a state must not be served to clients or sent to other replicas.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use littleraft_wal::Disk;
+
+use crate::error::{StartError, StopReason};
+
+/// A file in the data directory, which records a member of the cluster that this one duplicates.
+const DUPLICATE: &str = "duplicate";
+/// A file in the data directory, which records the index at which the state has diverged.
+const DIVERGED: &str = "diverged";
+
+/// The location of the file that records why a replica must not start again.
+pub(crate) struct StopMarker {
+    /// The file system.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory.
+    pub dir: PathBuf,
+}
+
+impl StopMarker {
+    /// Writes the file, if `reason` requires an operator's decision.
+    pub(crate) fn record(&self, reason: &StopReason) {
+        let written = match reason {
+            StopReason::Diverged { index } => self.write_marker(DIVERGED, *index),
+            StopReason::ClusterConflict { peer } => self.write_marker(DUPLICATE, peer.0),
+            _ => return,
+        };
+        if let Err(error) = written {
+            tracing::warn!(%error, "cannot record that this member must not start again");
+        }
+    }
+
+    /// Fails if an earlier run has written the file.
+    pub(crate) fn check(&self) -> Result<(), StartError> {
+        if let Some((index, marker)) = self.read_marker(DIVERGED) {
+            let reason = StopReason::Diverged { index };
+            return Err(StartError::Blocked { reason, marker });
+        }
+        if let Some((peer, marker)) = self.read_marker(DUPLICATE) {
+            let reason = StopReason::ClusterConflict { peer: peer.into() };
+            return Err(StartError::Blocked { reason, marker });
+        }
+        Ok(())
+    }
+
+    /// Returns the number in a marker file, which is only used in messages, and the file's path.
+    fn read_marker(&self, name: &str) -> Option<(u64, PathBuf)> {
+        let path = self.dir.join(name);
+        self.disk.device(&path)?;
+        let text = self.disk.read_file(&path, 20).unwrap_or_default();
+        Some((String::from_utf8_lossy(&text).parse().unwrap_or(0), path))
+    }
+
+    fn write_marker(&self, name: &str, number: u64) -> io::Result<()> {
+        let path = self.dir.join(name);
+        self.disk.replace_file(&path, number.to_string().as_bytes())
+    }
+}

@@ -1,0 +1,86 @@
+//! A leader that collects commands while its previous batch is in flight.
+
+use std::io;
+
+use littleraft_core::message::Body;
+
+use super::fixture::{Cluster, Node, TICK, TIMEOUT, id};
+use crate::host::TaskKind;
+use crate::proposal::ProposeOptions;
+
+/// Returns a cluster whose leader has just appended a command, but cannot sync it.
+fn collecting() -> (Cluster, usize, usize) {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let node = &mut cluster.nodes[leader];
+    node.tasks.hold(TaskKind::Log);
+    assert_eq!(append(node, "first"), 1);
+    (cluster, leader, follower)
+}
+
+/// Proposes a command, and returns the number of entries that are appended without delay.
+fn append(node: &mut Node, command: &str) -> u64 {
+    let last = node.status().last_index;
+    drop(node.propose(command));
+    node.run();
+    node.status().last_index - last
+}
+
+#[test]
+fn only_a_large_command_wakes_a_collecting_leader() {
+    let (mut cluster, leader, _) = collecting();
+    let node = &mut cluster.nodes[leader];
+    assert_eq!(append(node, "small"), 0);
+    assert_eq!(node.tasks.host.observed().steps, 0);
+    assert_eq!(append(node, &"x".repeat(8 << 10)), 2);
+}
+
+#[test]
+fn end_of_a_batch_wakes_the_leader() {
+    let (mut cluster, leader, _) = collecting();
+    let node = &mut cluster.nodes[leader];
+    let last = node.status().last_index;
+    assert_eq!(append(node, "second"), 0);
+    node.advance(5 * TICK);
+    assert_eq!(node.status().last_index, last + 1);
+    node.advance(5 * TICK);
+    assert_eq!(append(node, "third"), 1);
+}
+
+#[test]
+fn commands_wake_a_replica_that_was_repaired_while_collecting() {
+    let (mut cluster, old, _) = collecting();
+    cluster.nodes[old]
+        .replica
+        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    cluster.until(|cluster| cluster.nodes[old].replica.is_repairing());
+    cluster.nodes[old].tasks.release(TaskKind::Log);
+    cluster.pass(TIMEOUT);
+    let node = &mut cluster.nodes[old];
+    append(node, "second");
+    assert!(matches!(node.take_sent()[..], [Body::Forward(_)]));
+}
+
+#[test]
+fn transfer_does_not_overtake_collected_commands() {
+    let (mut cluster, leader, follower) = collecting();
+    let node = &mut cluster.nodes[leader];
+    let options = ProposeOptions::new().in_term(node.status().term);
+    let second = node.replica.propose_with("second".into(), options);
+    let transfer = node.replica.transfer_leadership(Some(id(follower)));
+    node.run();
+    node.tasks.release(TaskKind::Log);
+    assert_eq!(cluster.wait(second).unwrap().response, 2);
+    assert_eq!(cluster.wait(transfer), Ok(id(follower)));
+}
+
+#[test]
+fn stop_does_not_overtake_collected_commands() {
+    let (mut cluster, leader, follower) = collecting();
+    let node = &mut cluster.nodes[leader];
+    drop(node.propose("second"));
+    let stop = node.replica.stop();
+    node.run();
+    node.tasks.release(TaskKind::Log);
+    assert_eq!(cluster.wait(stop), Ok(()));
+    assert_eq!(cluster.propose(follower, "third"), Ok(3));
+}

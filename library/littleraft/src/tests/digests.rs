@@ -1,0 +1,151 @@
+//! Digest comparison. A replica must stop if its state diverges from the state of a majority.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::fixture::{Cluster, ELECTION, FOREVER, SECOND};
+use crate::error::StopReason;
+use crate::status::Event;
+use crate::{Context, StateMachine};
+
+/// The interval between two comparisons.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// A state machine that sums its commands. The sum is in a cell, so that a test can corrupt it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum(Cell<u64>);
+
+impl StateMachine for Sum {
+    type Command = u8;
+    type Response = u64;
+
+    fn apply(&mut self, amount: u8, _: &Context) -> u64 {
+        *self.0.get_mut() += u64::from(amount);
+        self.0.get()
+    }
+
+    fn digest(&self) -> Option<u64> {
+        Some(self.0.get())
+    }
+}
+
+fn start(count: usize, interval: Duration) -> (Cluster<Sum>, usize, usize) {
+    Cluster::start_with(count, |settings| {
+        settings.config.digest_interval = interval;
+        settings.config.stop_on_divergence = true;
+    })
+}
+
+fn flip_a_bit(cluster: &mut Cluster<Sum>, node: usize) {
+    cluster.nodes[node].inspect(|Sum(sum)| sum.set(sum.get() ^ (1 << 40)));
+}
+
+/// Triggers a comparison, and returns whether each node has found a new matching digest. Digests
+/// are compared only after a command has been applied.
+fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
+    let leader = cluster.leader();
+    // A comparison may be applied together with the command, so the index is read first.
+    let index = cluster.nodes[leader].status().applied + 1;
+    cluster.propose(leader, 0).unwrap();
+    cluster.pass(5 * INTERVAL);
+    let matching = cluster
+        .nodes
+        .iter()
+        .map(|node| node.status().last_matching_digest);
+    Vec::from_iter(matching.map(|matching| matching > index))
+}
+
+fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
+    let reason = cluster.nodes[node]
+        .status()
+        .stopped
+        .expect("node should stop");
+    assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
+    assert!(reason.to_string().contains("diverged from the majority"));
+}
+
+#[test]
+fn p58_flipped_bit_stops_follower() {
+    let (mut cluster, leader, follower) = start(3, INTERVAL);
+    assert_eq!(cluster.propose(leader, 5), Ok(5));
+    assert_eq!(compare(&mut cluster), [true; 3]);
+    flip_a_bit(&mut cluster, follower);
+    let is_intact = [0, 1, 2].map(|node| node != follower);
+    assert_eq!(compare(&mut cluster), is_intact);
+    assert_has_diverged(&cluster, follower);
+    assert_eq!(cluster.propose(3 - leader - follower, 4), Ok(9));
+    assert_eq!(compare(&mut cluster), is_intact);
+}
+
+/// A new leader compares digests immediately, because members may have been restored from different
+/// backups while there was no leader.
+#[test]
+fn p58_new_leader_compares_digests_immediately() {
+    let (mut cluster, leader, corrupt) = start(3, FOREVER);
+    assert_eq!(cluster.propose(leader, 5), Ok(5));
+    flip_a_bit(&mut cluster, corrupt);
+    cluster.pass(5 * ELECTION);
+    assert_eq!(cluster.nodes[corrupt].status().stopped, None);
+    cluster
+        .transfer(leader, Some(3 - leader - corrupt))
+        .unwrap();
+    cluster.pass(2 * ELECTION);
+    assert_has_diverged(&cluster, corrupt);
+}
+
+/// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
+/// Both replicas keep running, but neither reports a matching digest.
+#[test]
+fn p58_two_diverged_replicas_report_no_match() {
+    let (mut cluster, leader, _) = start(2, INTERVAL);
+    assert_eq!(compare(&mut cluster), [true; 2]);
+    flip_a_bit(&mut cluster, leader);
+    let last = cluster.nodes[leader].status().last_index;
+    assert_eq!(compare(&mut cluster), [false; 2]);
+    for node in &cluster.nodes {
+        // The command is followed by at least two comparisons of three entries each.
+        assert!(node.status().applied >= last + 7);
+        assert_eq!(node.status().stopped, None);
+    }
+}
+
+#[test]
+fn idle_cluster_writes_nothing() {
+    let (mut cluster, ..) = start(3, INTERVAL);
+    assert_eq!(compare(&mut cluster), [true; 3]);
+    let entries_and_appends = |cluster: &Cluster<Sum>| {
+        Vec::from_iter(cluster.nodes.iter().map(|node| {
+            (
+                node.status().last_index,
+                node.count_events(|event| matches!(event, Event::Synced(_))),
+            )
+        }))
+    };
+    cluster.pass(5 * ELECTION);
+    let before = entries_and_appends(&cluster);
+    cluster.pass(200 * INTERVAL);
+    assert_eq!(entries_and_appends(&cluster), before);
+}
+
+#[test]
+fn maximum_interval_disables_all_comparisons() {
+    let (mut cluster, leader, follower) = start(3, Duration::MAX);
+    cluster.transfer(leader, Some(follower)).unwrap();
+    cluster.pass(5 * ELECTION);
+    let matching = cluster.nodes[leader].status().last_matching_digest;
+    assert_eq!(matching, 0);
+}
+
+/// The member's state may have changed while it was down, even if no command was committed.
+#[test]
+fn returning_member_triggers_a_digest_comparison() {
+    let (mut cluster, leader, follower) = start(3, FOREVER);
+    cluster.nodes[follower].tasks.crash();
+    cluster.pass(5 * ELECTION);
+    let last = cluster.nodes[leader].status().last_index;
+    cluster.restart(follower);
+    cluster.pass(SECOND);
+    assert!(cluster.nodes[follower].status().last_matching_digest > last);
+}

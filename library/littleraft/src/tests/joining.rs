@@ -1,0 +1,108 @@
+//! A replica that waits to enter a cluster, and its requests.
+
+use std::time::Duration;
+
+use super::fixture::{
+    Cluster, Journal, Node, SECOND, Settings, TICK, TIMEOUT, Tasks, TestDisk, id, outcome,
+};
+use crate::error::Rejected;
+use crate::error::{ProposeError, Unavailable, UnknownCause};
+use crate::host::TaskKind;
+use crate::proposal::Committed;
+use crate::proposal::ProposeOptions;
+use crate::{Builder, Pending, Replica};
+
+/// Returns a replica whose only peer never replies.
+fn waiting() -> Node {
+    start(Replica::builder(1).members([(1, "1"), (2, "2")]))
+}
+
+fn start(builder: Builder<Journal>) -> Node {
+    let mut settings = Settings::default();
+    settings.config.uncommitted_bytes = 4_000;
+    Node::new(
+        builder,
+        Journal::default,
+        TestDisk::default(),
+        &settings,
+        Tasks::new(1, Duration::ZERO),
+    )
+}
+
+fn propose(node: &Node, seconds: Option<u64>) -> Pending<Committed<usize>, ProposeError> {
+    let options = ProposeOptions {
+        timeout: seconds.map(Duration::from_secs),
+        ..ProposeOptions::new()
+    };
+    node.replica.propose_with(String::new(), options)
+}
+
+#[test]
+fn each_request_fails_at_its_deadline() {
+    let mut node = waiting();
+    let [endless, default, short] =
+        [Some(u64::MAX), None, Some(1)].map(|seconds| propose(&node, seconds));
+    node.run();
+    node.advance(SECOND - TICK);
+    assert!(!short.is_ready());
+    node.advance(TICK);
+    let joining = Unavailable::Joining(node.status().joining.unwrap().into());
+    assert_eq!(outcome(short), Err(joining.into()));
+    node.replica.inbox().rejected("2", "other token");
+    node.advance(TIMEOUT - SECOND);
+    let rejected = Unavailable::Rejected(Rejected::new(id(1), "other token".into()));
+    assert_eq!(outcome(default), Err(rejected.into()));
+    drop(node.replica.stop());
+    node.run();
+    assert_eq!(outcome(endless), Err(Unavailable::Stopped.into()));
+}
+
+#[test]
+fn member_receives_requests_in_order_with_their_remaining_time() {
+    let (mut cluster, leader, wiped) = Cluster::start();
+    cluster.isolate(wiped);
+    cluster.wipe(wiped, 100);
+    cluster.nodes[wiped].tasks.hold(TaskKind::Apply);
+    let [first, second, third] =
+        [20, 6, 9].map(|seconds| propose(&cluster.nodes[wiped], Some(seconds)));
+    cluster.pass(2 * SECOND);
+    cluster.heal();
+    cluster.pass(4 * SECOND);
+    assert!(!second.is_ready());
+    cluster.pass(TICK);
+    assert_eq!(
+        outcome(second),
+        Err(ProposeError::Unknown(UnknownCause::Timeout))
+    );
+    assert_eq!(cluster.read(leader).unwrap().commands.len(), 3);
+    cluster.nodes[wiped].tasks.release(TaskKind::Apply);
+    assert_eq!(
+        [first, third].map(|pending| cluster.wait(pending).unwrap().response),
+        [1, 3]
+    );
+}
+
+#[test]
+fn requests_beyond_the_limits_are_rejected() {
+    for (count, bytes) in [(15, 0), (1, 4_000)] {
+        let mut node = waiting();
+        assert!((0..count).all(|_| !node.propose("x".repeat(bytes)).is_ready()));
+        node.run();
+        assert_eq!(outcome(node.propose("")), Err(Unavailable::Busy.into()));
+        node.advance(TIMEOUT);
+        assert!(!node.propose("").is_ready());
+    }
+}
+
+#[test]
+fn last_error_of_the_transport_is_reported() {
+    let mut founder = waiting();
+    let mut joiner = start(Replica::builder(1).address("1").join(["2"]));
+    for node in [&mut founder, &mut joiner] {
+        node.run();
+        node.replica.inbox().unreachable("2", "no route");
+        node.advance(SECOND);
+    }
+    assert_eq!(&*founder.status().disconnected[&id(1)], "no route");
+    assert_eq!(joiner.count_warnings("(last error: 2: no route)"), 1);
+}

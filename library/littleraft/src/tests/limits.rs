@@ -1,0 +1,48 @@
+//! The limits on pending reads and leader queries.
+
+use bytes::Bytes;
+
+use super::fixture::{Cluster, Node, SECOND, TIMEOUT, id, outcome};
+use crate::Pending;
+use crate::error::Unavailable;
+
+#[test]
+fn reads_beyond_the_limit_are_rejected() {
+    let mut node = <Node>::scripted(60 * SECOND);
+    let reads = Vec::from_iter((0..1 << 16).map(|_| node.replica.read(|_| ())));
+    node.run();
+    assert_eq!(
+        outcome(node.replica.read(|_| ())),
+        Err(Unavailable::Busy.into())
+    );
+    drop(node.replica.stop());
+    node.run();
+    for read in reads {
+        assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
+    }
+}
+
+/// Leader queries are also limited by size, because large ones could exhaust memory.
+#[test]
+fn leader_queries_beyond_the_byte_limit_are_rejected() {
+    let mut node = <Node>::scripted(60 * SECOND);
+    let payload = Bytes::from(vec![0; 15 << 10]);
+    let query = |node: &Node| node.replica.query_leader(payload.clone());
+    let queries = Vec::from_iter((0..4096).map(|_| query(&node)));
+    node.run();
+    assert!(!queries.iter().any(Pending::is_ready));
+    assert_eq!(outcome(query(&node)), Err(Unavailable::Busy.into()));
+    node.advance(TIMEOUT);
+    assert!(queries.iter().all(Pending::is_ready));
+    assert!(!query(&node).is_ready());
+}
+
+#[test]
+fn piled_up_reads_do_not_block_a_leadership_transfer() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let replica = &cluster.nodes[leader].replica;
+    while !replica.read(|_| ()).is_ready() {}
+    while !replica.read_stale(|_| ()).is_ready() {}
+    let transfer = replica.transfer_leadership(Some(id(follower)));
+    assert_eq!(cluster.wait(transfer), Ok(id(follower)));
+}

@@ -1,0 +1,26 @@
+//! Deterministic tests of whole replicas, on virtual time.
+
+mod applier;
+mod backpressure;
+mod batching;
+mod digests;
+mod events;
+pub(crate) mod fixture;
+mod health;
+mod identity;
+mod join_messages;
+mod joining;
+mod limits;
+mod log;
+mod member_changes;
+mod peers;
+mod proposals;
+mod reads;
+mod repairs;
+mod requests;
+mod retention;
+mod sessions;
+mod snapshots;
+mod stores;
+mod timers;
+mod transfers;

@@ -1,0 +1,109 @@
+//! Repairs of a running member, and the member file that they depend on.
+
+use std::io;
+
+use littleraft_core::Change;
+
+use super::fixture::{Cluster, Node, SECOND, TICK, TIMEOUT, id, outcome};
+use crate::error::Unavailable;
+use crate::host::TaskKind;
+
+#[test]
+fn unusable_received_snapshot_is_repaired() {
+    let (mut cluster, _, follower) = Cluster::start();
+    cluster.leave_behind(follower);
+    cluster.nodes[follower].tasks.hold(TaskKind::Apply);
+    cluster.until(|cluster| cluster.nodes[follower].has_compacted(1));
+    cluster.nodes[follower].disk.corrupt_snapshot(|_| 40);
+    cluster.nodes[follower].tasks.release(TaskKind::Apply);
+    cluster.until(|cluster| {
+        cluster.nodes[follower]
+            .status()
+            .repair
+            .is_some_and(|repair| repair.finished_at.is_some())
+    });
+    assert_eq!(cluster.read(follower).unwrap().commands, ["x", "x"]);
+}
+
+#[test]
+fn status_shows_why_a_repair_waits() {
+    let mut node = <Node>::scripted(SECOND);
+    node.replica
+        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    node.run();
+    let pending = node.propose("x");
+    node.run();
+    node.advance(TIMEOUT);
+    let status = node.status();
+    assert_eq!(
+        status.repair.unwrap().waiting,
+        Some(status.joining.unwrap().to_string())
+    );
+    assert_eq!(outcome(pending), Err(Unavailable::Repairing.into()));
+}
+
+/// Returns a cluster whose first node writes its member file only in [`finish_write`].
+fn with_slow_member_file() -> Cluster {
+    let (mut cluster, ..) = Cluster::start();
+    cluster.nodes[0].tasks.hold(TaskKind::MemberFile);
+    cluster
+}
+
+fn is_writing(cluster: &mut Cluster) -> bool {
+    cluster.nodes[0]
+        .tasks
+        .kinds()
+        .contains(&TaskKind::MemberFile)
+}
+
+fn finish_write(cluster: &mut Cluster) {
+    assert!(is_writing(cluster));
+    let tasks = &mut cluster.nodes[0].tasks;
+    tasks.hold(TaskKind::Raft);
+    tasks.release(TaskKind::MemberFile);
+    tasks.run();
+    tasks.hold(TaskKind::MemberFile);
+    tasks.release(TaskKind::Raft);
+    tasks.run();
+}
+
+fn assert_file_is_current(cluster: &mut Cluster) {
+    cluster.pass(2 * SECOND);
+    assert!(!is_writing(cluster));
+    let node = &cluster.nodes[0];
+    let file = node.disk.repairer().member_file().unwrap().unwrap();
+    assert_eq!(file.members, node.status().membership());
+}
+
+#[test]
+fn changes_during_a_write_are_merged_into_one_more_write() {
+    let mut cluster = with_slow_member_file();
+    for version in 1..=3 {
+        cluster
+            .change(0, Change::SetMetadata(id(0), version.to_string()))
+            .unwrap();
+    }
+    finish_write(&mut cluster);
+    finish_write(&mut cluster);
+    assert_file_is_current(&mut cluster);
+}
+
+#[test]
+fn failed_write_is_retried_with_backoff() {
+    let mut cluster = with_slow_member_file();
+    for version in 1..=2 {
+        cluster.nodes[0].disk.set_full(true);
+        cluster
+            .change(0, Change::SetMetadata(id(0), version.to_string()))
+            .unwrap();
+        for backoff in [100, 200, 400, 800, 1000] {
+            finish_write(&mut cluster);
+            let failed_at = cluster.elapsed;
+            cluster.until(is_writing);
+            assert_eq!(cluster.elapsed - failed_at, backoff * TICK);
+        }
+        cluster.nodes[0].disk.set_full(false);
+        finish_write(&mut cluster);
+        assert_file_is_current(&mut cluster);
+    }
+}

@@ -1,0 +1,52 @@
+//! State machines with existing data.
+
+use littleraft_core::LogId;
+
+use super::fixture::{Journal, Store, WorkerEnv, first_membership, snapshot_at};
+use crate::error::StartError;
+use crate::raw::RawStateMachine;
+use crate::storage::Storage;
+use crate::storage::reconcile::reconcile;
+
+fn start(
+    storage: &mut Storage,
+    cluster: u64,
+    machine: &mut impl RawStateMachine,
+) -> Result<(), StartError> {
+    storage.enter(cluster, &first_membership(cluster, 3))?;
+    reconcile(machine, storage).map(drop)
+}
+
+/// Otherwise, the leader could continue the log of a wiped member that has imported other data.
+#[test]
+fn imported_state_belongs_to_one_cluster() {
+    let open = || WorkerEnv::new().storage;
+    let mut store = Store {
+        data: vec![1],
+        ..Store::default()
+    };
+    let error = start(&mut open(), 1, &mut store).unwrap_err();
+    assert!(matches!(error, StartError::ExistingState), "{error}");
+    let mut storage = open();
+    storage
+        .import(&mut store, &first_membership(1, 3).membership)
+        .unwrap();
+    start(&mut storage, 1, &mut store).unwrap();
+    let error = start(&mut open(), 2, &mut store).unwrap_err();
+    assert!(matches!(error, StartError::ForeignState), "{error}");
+}
+
+/// The snapshot is the only copy of an in-memory state, and the import deletes it.
+#[test]
+fn import_restores_a_snapshot_that_has_lost_its_log() {
+    let env = WorkerEnv::new();
+    env.save_snapshot(&snapshot_at(5, 2), rmp_serde::to_vec(&["saved"]).unwrap());
+    let mut storage = env.restart().storage;
+    storage
+        .import(&mut Journal::default(), &first_membership(2, 3).membership)
+        .unwrap();
+    assert_eq!(storage.restored.base.position, LogId::new(6, 1));
+    let mut restarted = Journal::default();
+    start(&mut storage, 2, &mut restarted).unwrap();
+    assert_eq!(restarted.commands, ["saved"]);
+}

@@ -1,0 +1,68 @@
+//! Deadlines, timestamps and backoff. Times are in nanoseconds.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use littleraft_core::Now;
+
+/// The interval between the pings to a responsive member. They also measure round trips, so they
+/// must not stay in phase with a periodic CPU quota.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(963);
+
+/// Returns the monotonic time `duration` after `now`.
+pub(crate) fn after(now: Now, duration: Duration) -> u64 {
+    now.monotonic.saturating_add(nanos(duration))
+}
+
+/// Returns whether there is a deadline and it has passed.
+pub(crate) fn is_due(deadline: Option<u64>, now: Now) -> bool {
+    deadline.is_some_and(|deadline| deadline <= now.monotonic)
+}
+
+/// Converts a duration, saturating at the end of the range.
+pub(crate) fn nanos(duration: Duration) -> u64 {
+    duration.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+/// Converts the log's representation of a time.
+pub(crate) fn from_unix_nanos(nanos: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(nanos)
+}
+
+/// Converts a time to the log's representation, saturating at both ends of its range.
+pub fn to_unix_nanos(time: SystemTime) -> u64 {
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+/// The delays between the attempts of an operation, which double up to a limit.
+#[derive(Clone, Debug)]
+pub struct Backoff {
+    min: Duration,
+    max: Duration,
+    next: Duration,
+}
+
+impl Backoff {
+    /// Creates a backoff whose first delay is `min`.
+    pub fn new(min: Duration, max: Duration) -> Self {
+        let next = min;
+        Self { min, max, next }
+    }
+
+    /// Returns whether the delay has stopped growing.
+    pub fn is_at_limit(&self) -> bool {
+        self.next >= self.max
+    }
+
+    /// Returns the current delay, and doubles the next one.
+    pub fn advance(&mut self) -> Duration {
+        let delay = self.next;
+        self.next = delay.saturating_mul(2).min(self.max);
+        delay
+    }
+
+    /// Returns to the first delay.
+    pub fn reset(&mut self) {
+        self.next = self.min;
+    }
+}

@@ -1,0 +1,272 @@
+//! The tasks, timers and clocks of one simulated process.
+//!
+//! The executor has no policy. Its owner sets the time, and decides when each woken task runs.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+use std::{io, mem};
+
+use littleraft::internal::{Host, Observation, Task, TaskKind};
+use littleraft_core::Now;
+
+use crate::random::Random;
+
+/// The amount by which the coarse clock jumps, which ends a slice of the applier.
+const UPTIME_JUMP: Duration = Duration::from_millis(100);
+
+type LocalFuture = Pin<Box<dyn Future<Output = ()>>>;
+
+/// Identifies a task within its executor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TaskId {
+    number: u64,
+    pub(crate) kind: TaskKind,
+}
+
+/// Runs the tasks of a [`Host`] on the current thread. Dropping it simulates a crash.
+pub(crate) struct Executor {
+    shared: Shared,
+    tasks: Vec<Spawned>,
+}
+
+struct Spawned {
+    id: TaskId,
+    future: LocalFuture,
+    signal: Arc<Signal>,
+    /// Whether [`Executor::take_woken`] has returned the task since its last poll.
+    is_taken: bool,
+}
+
+/// Whether a task has been woken since the start of its last poll.
+struct Signal(AtomicBool);
+
+#[derive(Clone)]
+struct Shared(Arc<Mutex<State>>);
+
+struct State {
+    now: Now,
+    random: Random,
+    uptime: Duration,
+    jump_permille: u64,
+    /// The last number that was assigned to a task or a timer.
+    last_number: u64,
+    new_tasks: Vec<(TaskId, Task)>,
+    /// The waiting timers, by deadline and number.
+    timers: BTreeMap<(u64, u64), Waker>,
+}
+
+impl Executor {
+    pub(crate) fn new(seed: u64, now: Now) -> Self {
+        let state = State {
+            now,
+            random: Random::new(seed),
+            uptime: Duration::ZERO,
+            jump_permille: 0,
+            last_number: 0,
+            new_tasks: Vec::new(),
+            timers: BTreeMap::new(),
+        };
+        Self {
+            shared: Shared(Arc::new(Mutex::new(state))),
+            tasks: Vec::new(),
+        }
+    }
+
+    /// Returns a host that spawns its tasks on this executor.
+    pub(crate) fn host(
+        &self,
+        observer: impl Fn(Observation<'_>) + Send + Sync + 'static,
+    ) -> Arc<dyn Host> {
+        Arc::new(SimHost {
+            shared: self.shared.clone(),
+            observer,
+        })
+    }
+
+    /// Sets the clocks, and wakes the tasks whose timers are due.
+    pub(crate) fn set_time(&self, now: Now) {
+        let mut state = self.shared.lock();
+        state.now = now;
+        while let Some(timer) = state.timers.first_entry()
+            && timer.key().0 <= now.monotonic
+        {
+            timer.remove().wake();
+        }
+    }
+
+    /// Sets how many of a thousand readings of the coarse clock report that work has taken long.
+    pub(crate) fn set_slowness(&self, permille: u64) {
+        self.shared.lock().jump_permille = permille;
+    }
+
+    /// Returns the monotonic time of the earliest timer.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        self.shared.lock().timers.keys().next().map(|(at, _)| *at)
+    }
+
+    /// Returns a task that must be polled. It is not returned again before that poll.
+    pub(crate) fn take_woken(&mut self) -> Option<TaskId> {
+        let new_tasks = mem::take(&mut self.shared.lock().new_tasks);
+        for (id, task) in new_tasks {
+            self.tasks.push(Spawned {
+                id,
+                future: task(),
+                signal: Arc::new(Signal(true.into())),
+                is_taken: false,
+            });
+        }
+        let mut tasks = self.tasks.iter_mut();
+        let task = tasks.find(|task| task.is_woken() && !task.is_taken)?;
+        task.is_taken = true;
+        Some(task.id)
+    }
+
+    /// Returns the tasks that wait for a poll.
+    pub(crate) fn woken(&self) -> impl Iterator<Item = TaskId> {
+        self.tasks
+            .iter()
+            .filter(|task| task.is_woken())
+            .map(|task| task.id)
+    }
+
+    /// Returns the tasks that wait for their waker.
+    pub(crate) fn idle(&self) -> impl Iterator<Item = TaskId> {
+        self.tasks
+            .iter()
+            .filter(|task| !task.is_woken())
+            .map(|task| task.id)
+    }
+
+    /// Runs a task until it has to wait, or has finished.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the task had already finished.
+    pub(crate) fn poll(&mut self, id: TaskId) -> Poll<()> {
+        let position = self.tasks.iter().position(|task| task.id == id);
+        let position = position.expect("task should not have finished");
+        let task = &mut self.tasks[position];
+        task.is_taken = false;
+        task.signal.0.store(false, Ordering::Relaxed);
+        let waker = Waker::from(task.signal.clone());
+        let poll = task.future.as_mut().poll(&mut Context::from_waker(&waker));
+        poll.map(|()| drop(self.tasks.remove(position)))
+    }
+}
+
+impl Drop for Executor {
+    fn drop(&mut self) {
+        // A task that has not started refers to its host, which would be a reference cycle.
+        let new_tasks = mem::take(&mut self.shared.lock().new_tasks);
+        drop(new_tasks);
+    }
+}
+
+impl Spawned {
+    fn is_woken(&self) -> bool {
+        self.signal.0.load(Ordering::Relaxed)
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+}
+
+struct SimHost<O> {
+    shared: Shared,
+    observer: O,
+}
+
+impl<O: Fn(Observation<'_>) + Send + Sync + 'static> Host for SimHost<O> {
+    fn now(&self) -> Now {
+        self.shared.lock().now
+    }
+
+    fn coarse_uptime(&self) -> Duration {
+        let state = &mut *self.shared.lock();
+        if state.random.chance(state.jump_permille) {
+            state.uptime += UPTIME_JUMP;
+        }
+        state.uptime
+    }
+
+    fn random(&self) -> u64 {
+        self.shared.lock().random.next().max(1)
+    }
+
+    fn sleep_until(&self, deadline: u64) -> LocalFuture {
+        Box::pin(Timer {
+            shared: self.shared.clone(),
+            deadline,
+            number: None,
+        })
+    }
+
+    fn spawn(&self, kind: TaskKind, task: Task) -> io::Result<()> {
+        let mut state = self.shared.lock();
+        let number = state.next_number();
+        state.new_tasks.push((TaskId { number, kind }, task));
+        Ok(())
+    }
+
+    fn has_threads(&self) -> bool {
+        false
+    }
+
+    fn observe(&self, observation: Observation<'_>) {
+        (self.observer)(observation);
+    }
+}
+
+/// A timer whose first poll never completes it. Time stands still during a poll, so a loop around a
+/// timer that is already due might otherwise never end.
+struct Timer {
+    shared: Shared,
+    deadline: u64,
+    /// Assigned by the first poll.
+    number: Option<u64>,
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.get_mut();
+        let mut state = timer.shared.lock();
+        if timer.number.is_some() && state.now.monotonic >= timer.deadline {
+            return Poll::Ready(());
+        }
+        let number = *timer.number.get_or_insert_with(|| state.next_number());
+        state
+            .timers
+            .insert((timer.deadline, number), context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        if let Some(number) = self.number {
+            self.shared.lock().timers.remove(&(self.deadline, number));
+        }
+    }
+}
