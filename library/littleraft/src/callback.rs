@@ -7,12 +7,13 @@ use futures_util::FutureExt;
 
 use crate::error::StopReason;
 
-/// Runs a callback that does not change the state, so the replica can continue if it panics.
+/// Runs application code that cannot leave the replicated state half changed, such as a read or a
+/// destructor, so that the replica can continue if it panics.
 ///
 /// # Errors
 ///
 /// Returns a panic as an error that contains `name`, and logs it.
-pub(crate) fn read_only<T>(name: &str, callback: impl FnOnce() -> T) -> io::Result<T> {
+pub(crate) fn contain_panic<T>(name: &str, callback: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(callback)).map_err(|_| {
         let text = format!("`{name}` panicked");
         tracing::error!("{text}; the replica continues without the result");

@@ -38,8 +38,8 @@ pub struct Config {
     /// with the data of another. Update it after a quorum-loss recovery or a restore.
     pub cluster_id: Option<u64>,
 
-    /// Whether the replica repairs corrupt data, which requires the built-in storage. Defaults to
-    /// `true`. A replica that starts empty rejoins in any case.
+    /// Whether the replica repairs corrupt data. Defaults to `true`. A replica that starts empty
+    /// rejoins in any case.
     ///
     /// A replica that finds corruption in its log, a snapshot or its state drops the state machine,
     /// moves all its data aside, calls the factory again and catches up from the other members. Its
@@ -97,7 +97,7 @@ pub struct Config {
     pub uncommitted_bytes: usize,
     /// The size of the cache of recent entries, in bytes. Defaults to 32 MiB.
     pub cache_bytes: usize,
-    /// The size of a file of the built-in write-ahead log, in bytes. Some files are always
+    /// The size of a file of the write-ahead log, in bytes. Some files are always
     /// preallocated. Defaults to 64 MiB, or to 4 MiB on a witness.
     pub segment_bytes: Option<u64>,
 
@@ -105,7 +105,7 @@ pub struct Config {
     /// changes. Defaults to 20 s, and `Duration::MAX` disables the comparison.
     pub digest_interval: Duration,
     /// Whether the replica stops with [`Diverged`](crate::error::StopReason::Diverged) if a majority
-    /// has another digest. With the built-in storage, it then also refuses to start again.
+    /// has another digest. It then also refuses to start again.
     ///
     /// Defaults to `false`, in which case a diverged replica only
     /// [reports the mismatch](crate::status::Status::digest_mismatch), and still serves requests

@@ -32,7 +32,7 @@ pub(crate) enum Report {
     /// The snapshot at this index was read back, and is the only one left because space is low.
     SnapshotVerified(u64),
     /// The reply to a snapshot chunk from this sender.
-    ChunkStored(MemberId, Box<SnapshotMeta>, InstallSnapshotReply),
+    ChunkHandled(MemberId, Box<SnapshotMeta>, InstallSnapshotReply),
     /// Old data is corrupt, without which the member can keep serving.
     Unreadable(Corruption),
     /// The member must stop, but may first transfer leadership.

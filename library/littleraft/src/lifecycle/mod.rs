@@ -15,7 +15,7 @@ use littleraft_core::{Identity, MemberId, Membership};
 use littleraft_wal::{Disk, Options};
 
 use self::joining::Joined;
-use crate::callback::{catch_panic, read_only};
+use crate::callback::{catch_panic, contain_panic};
 use crate::error::corruption::Corruption;
 use crate::error::{StartError, StopReason};
 use crate::host::Observation;
@@ -56,8 +56,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
             status.stopped(stop_reason(&error));
         }
         // Requests, the factory and a custom transport may panic when they are dropped.
-        drop(read_only("drop", || self.env.requests.close(&status)));
-        drop(read_only("drop", || drop(self)));
+        drop(contain_panic("drop", || self.env.requests.close(&status)));
+        drop(contain_panic("drop", || drop(self)));
 
         let failure = status.stop_reason().filter(StopReason::is_failure);
         signals.stopped.set(failure.map_or(Ok(()), Err));

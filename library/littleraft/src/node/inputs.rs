@@ -37,7 +37,7 @@ impl<M: RawStateMachine> Node<'_, M> {
             Report::StateDurable(index) => self.snapshots.compaction.stored(index),
             Report::SnapshotSaved(index) => self.snapshots.compaction.saved(index),
             Report::SnapshotVerified(index) => self.snapshots.compaction.verified(index),
-            Report::ChunkStored(from, base, reply) => {
+            Report::ChunkHandled(from, base, reply) => {
                 if reply.outcome == SnapshotOutcome::Received {
                     core.events
                         .push(Event::SnapshotReceived(from.replica, base.position));
@@ -163,13 +163,17 @@ impl<M: RawStateMachine> Node<'_, M> {
     pub(super) fn send_requests(&mut self, core: &mut Core) {
         let leadership = (core.raft.term(), core.raft.leader());
         if mem::replace(&mut self.leadership, leadership) != leadership {
-            self.leader_timers.restart(core);
-            self.peers.leader_changed(core);
-            self.proposals.leader_changed();
-            self.queries.repeat(core);
+            self.leader_changed(core);
         }
         self.peers.check_health(core);
         self.proposals.send(core);
         self.reads.send(core);
+    }
+
+    fn leader_changed(&mut self, core: &mut Core) {
+        self.leader_timers.restart(core);
+        self.peers.leader_changed(core);
+        self.proposals.leader_changed();
+        self.queries.repeat(core);
     }
 }

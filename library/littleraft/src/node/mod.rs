@@ -37,7 +37,7 @@ use self::leader_timers::LeaderTimers;
 use self::pause_detector::PauseDetector;
 use crate::apply::ApplyWork;
 use crate::apply::backlog::Backlog;
-use crate::callback::read_only;
+use crate::callback::contain_panic;
 use crate::cancel::Cancellation;
 use crate::channel::{Permit, Receiver, Sender, channel};
 use crate::config::Config;
@@ -153,7 +153,7 @@ pub(crate) async fn run_member<M: RawStateMachine>(
     let (sender, mut reports) = channel();
     let outcome = match Node::start(env, data, sender, &mut reports) {
         Ok(mut node) => {
-            let (Ok(Ok(reason) | Err(reason)) | Err(reason)) = guard(node.serve()).await;
+            let reason = guard(node.serve()).await.unwrap_or_else(|panic| panic);
             node.shut_down(&reason);
             Ok(reason)
         }
@@ -170,18 +170,22 @@ pub(crate) async fn run_member<M: RawStateMachine>(
 
 impl<M: RawStateMachine> Node<'_, M> {
     /// Takes steps until the member stops, either gracefully or with an error.
-    async fn serve(&mut self) -> Result<StopReason, StopReason> {
+    async fn serve(&mut self) -> StopReason {
         while self.stopping.is_none() {
             self.wait().await;
-            self.step()?;
+            if let Err(failure) = self.step() {
+                return failure;
+            }
         }
         let limit = self
             .core
             .read(|core| core.raft.config().timing.election)
             .min(TRANSFER_MAX);
         let host = self.env.host.clone();
-        host.timeout(limit, self.resign()).await.transpose()?;
-        Ok(self.stopping.take().expect("reason should still be set"))
+        match host.timeout(limit, self.resign()).await {
+            Some(Err(failure)) => failure,
+            Some(Ok(())) | None => self.stopping.take().expect("reason should still be set"),
+        }
     }
 
     /// Transfers leadership, so that the followers need not wait for an election timeout.
@@ -258,12 +262,12 @@ impl<M: RawStateMachine> Node<'_, M> {
         self.env.stop_marker.record(reason);
         self.env.status.member_stopped(reason.clone());
         // Each part may panic in the application's code, if only when it drops a value.
-        drop(read_only("send", || self.send_stop_notices()));
-        drop(read_only("drop", || {
+        drop(contain_panic("send", || self.send_stop_notices()));
+        drop(contain_panic("drop", || {
             self.env.requests.close(&self.env.status)
         }));
         self.workers.cancellation.cancel();
-        drop(read_only("drop", move || {
+        drop(contain_panic("drop", move || {
             // The last step may have decided a request, such as the removal of this replica. An
             // interrupted step has not delivered its receipts, so it decides nothing.
             if !self.core.has_outputs() {

@@ -161,7 +161,8 @@ impl<M: RawStateMachine> Node<'_, M> {
 
     /// A repair takes this replica out of service, so old data waits until the cluster can spare it.
     fn repair_if_possible(&mut self) {
-        let may_repair = self.member_file_updates.is_some() && self.peers.others_form_majority;
+        let is_self_healing = self.member_file_updates.is_some();
+        let may_repair = is_self_healing && self.peers.others_form_majority;
         if let Some(corruption) = self.unreadable.take_if(|_| may_repair) {
             self.begin_stop(corruption.stop_reason());
         }

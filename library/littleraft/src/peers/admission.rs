@@ -116,6 +116,8 @@ pub(crate) fn plan_change(
     match (at_address, listed) {
         (Some(other), _) if other.id != joiner.replica => Err(JoinRejection::AddressOf(other.id)),
         (Some(own), _) if own.witness != request.witness => Err(JoinRejection::Witness),
+        // A listed member has a new directory, as in a repair. Its next request after the commit
+        // of this change is accepted.
         (Some(_), _) => Ok(Change::Claim(joiner)),
         (None, Some(own)) => Err(JoinRejection::OtherAddress(own.address.clone())),
         (None, None) => Ok(Change::Add(Member {

@@ -1,8 +1,11 @@
-//! The files of a repair: the old data, and the member file.
+//! The files of a repair: the quarantined data, and the member file.
+//!
+//! Corruption fails the start or stops the member, and `Lifecycle::live` then begins the repair. If
+//! only data for other members is unreadable, the member first waits until the cluster can spare it.
 //!
 //! A replica with a corrupt log, snapshot or state joins its cluster again with a new directory id.
 //! Only once a leader has committed that does it move its data aside (`quarantine.rs`), because
-//! such a leader has all committed entries. It deletes the old data when it has regained its role
+//! such a leader has all committed entries. It deletes that data when it has regained its role
 //! (`writer.rs`), or earlier if the disk has no room for two copies. The member file supplies the
 //! cluster and the addresses that the corrupt log cannot (`member_file.rs`).
 //!

@@ -38,6 +38,7 @@ impl Repairer {
         id: ReplicaId,
         old: &CorruptDirectory,
     ) -> Result<MemberFile, RepairError> {
+        // A leader has been seen that lacks committed entries of this log.
         if old.hard_state.diverged_at.is_some() {
             return Err(RepairError::LastCopy);
         }

@@ -13,7 +13,7 @@ use littleraft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, Sna
 
 use self::digests::{DigestCommand, DigestReport, Digests};
 use self::stream::FullSnapshot;
-use crate::callback::read_only;
+use crate::callback::contain_panic;
 use crate::error::{INCOMPATIBLE_HINT, ProposeError, REJOIN_HINT, StopReason};
 use crate::session::RequestId;
 use crate::session::table::{SessionCommand, Sessions, library_state};
@@ -114,7 +114,9 @@ impl<M: RawStateMachine> Replicated<M> {
 
     /// Returns the time of the state machine's timer, in nanoseconds since the Unix epoch.
     pub fn next_deadline(&self) -> Option<u64> {
-        read_only("next_deadline", || self.timer()).ok().flatten()
+        contain_panic("next_deadline", || self.timer())
+            .ok()
+            .flatten()
     }
 
     fn timer(&self) -> Option<u64> {
@@ -151,7 +153,7 @@ impl<M: RawStateMachine> Replicated<M> {
         }
         // A durable state machine only opens a view, so a long call means that its disk is stalled.
         self.is_encoding.store(!self.is_durable, Ordering::Relaxed);
-        let view = read_only("snapshot", || match recipient {
+        let view = contain_panic("snapshot", || match recipient {
             Some(recipient) => M::Kind::snapshot_for(&self.machine, recipient),
             None => self.machine.snapshot(),
         });
@@ -172,7 +174,7 @@ impl<M: RawStateMachine> Replicated<M> {
     }
 
     pub(crate) fn has_digests(&self) -> bool {
-        !matches!(read_only("digest", || self.machine.digest()), Ok(None))
+        !matches!(contain_panic("digest", || self.machine.digest()), Ok(None))
     }
 
     /// Adds the entry at which a panic has occurred to its stop reason.
@@ -342,7 +344,7 @@ impl<M: RawStateMachine> Replicated<M> {
             DigestCommand::Take(processes) => {
                 let is_named = self.process.is_some_and(|own| processes.contains(&own));
                 let digest = || is_named.then(|| self.machine.digest())?;
-                let digest = read_only("digest", digest).ok().flatten();
+                let digest = contain_panic("digest", digest).ok().flatten();
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
                     Some(report) => self.digests.take(report),
@@ -396,7 +398,7 @@ impl<M: RawStateMachine> Replicated<M> {
         match self.sessions.attempt(position.index, request_id, checksum) {
             Err(error) => Ok(Err(error)),
             Ok(Some(kept)) => {
-                let decode = |kept| read_only("decode", || (codec.decode)(&kept)).ok()?.ok();
+                let decode = |kept| contain_panic("decode", || (codec.decode)(&kept)).ok()?.ok();
                 let response = kept.and_then(decode);
                 let number = request_id.number;
                 Ok(response
@@ -407,7 +409,7 @@ impl<M: RawStateMachine> Replicated<M> {
                 let response = self.apply_command(entry, payload)?;
                 // Ignore an encoding error, because a response that cannot be encoded must not stop
                 // the cluster.
-                let encode = |it| read_only("encode", || (codec.encode)(it)).ok()?.ok();
+                let encode = |it| contain_panic("encode", || (codec.encode)(it)).ok()?.ok();
                 self.sessions
                     .answered(request_id, checksum, response.as_ref().and_then(encode));
                 let number = request_id.number;

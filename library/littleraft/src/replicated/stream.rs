@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use bytes::Bytes;
 use littleraft_core::Codec;
 
-use crate::callback::read_only;
+use crate::callback::contain_panic;
 use crate::session::table::Sessions;
 use crate::state_machine::raw::{RawStateMachine, Snapshot};
 
@@ -33,7 +33,7 @@ impl<V: Snapshot> Snapshot for FullSnapshot<V> {
         summed.write_all(&MAGIC)?;
         summed.write_all(&(self.sessions.len() as u32).to_le_bytes())?;
         summed.write_all(&self.sessions)?;
-        read_only("write_to", || self.view.write_to(&mut summed))??;
+        contain_panic("write_to", || self.view.write_to(&mut summed))??;
         let checksum = summed.crc32c();
         out.write_all(&checksum.to_le_bytes())?;
         out.flush()

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use littleraft_core::{Input, LeaderQuery};
 
 use crate::apply::StateRead;
-use crate::callback::read_only;
+use crate::callback::contain_panic;
 use crate::channel::{Limit, Sender};
 use crate::error::ReadError;
 use crate::pending::Responder;
@@ -83,7 +83,7 @@ impl LeaderQueries {
             index: query.index,
             ticket: None,
             run: Box::new(move |machine: &M, _| {
-                let answer = read_only("handle_query", || machine.handle_query(&query));
+                let answer = contain_panic("handle_query", || machine.handle_query(&query));
                 reports.send(Report::Raft(Input::Answer(query, answer.ok())));
                 drop(permit);
             }),

@@ -9,6 +9,7 @@
 //! - If an entry with the attempt's number and term is committed, the applier answers the caller.
 //! - If an entry of a later term is committed first, the attempt can never be applied, because
 //!   terms never decrease along the log. The command is then proposed again with a new number.
+//! - If the request times out first, or a snapshot replaces those entries, the outcome is unknown.
 //!
 //! A message can also be lost without a leader failure. Each attempt refers to its predecessor, so
 //! the leader rejects the attempt that follows a lost message and reports the gap. If there is no
@@ -238,6 +239,7 @@ impl<R: Send + 'static> Proposals<R> {
                 .submission;
             waiting.push_back((index, submission.waiter));
         }
+        // After a failover, the remaining attempts can no longer be committed.
         if self.term < last.term {
             self.requeue(0);
         }
@@ -299,7 +301,8 @@ impl<R: Send + 'static> Proposals<R> {
         }
     }
 
-    /// Resets the backoff and the window, which only applied to the previous leader.
+    /// Resets the backoff and the window, which only applied to the previous leader. Its attempts
+    /// are only repeated once the new leader has [committed](Self::committed) an entry.
     pub(crate) fn leader_changed(&mut self) {
         (self.retry_at, self.window) = (0, usize::MAX);
     }

@@ -90,7 +90,7 @@ impl SnapshotReceiver {
                 number: chunk.number,
                 outcome,
             };
-            workers.report(Report::ChunkStored(from, chunk.base.into(), reply));
+            workers.report(Report::ChunkHandled(from, chunk.base.into(), reply));
             if outcome == SnapshotOutcome::Received {
                 break;
             }
@@ -122,6 +122,7 @@ impl SnapshotReceiver {
         if chunk.offset == partial.length {
             let appended = partial.append(chunk).await;
             if appended.is_err() || chunk.done {
+                // After a failed append, this cleans up and returns the error.
                 self.finish(partial, appended).await?;
                 return Ok(SnapshotOutcome::Received);
             }

@@ -160,6 +160,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         let host = &self.core.host;
         let number = self.core.update(|core| core.numbers.take());
         let mut window = Window::new(number, host.monotonic());
+        // The first probe is due at once, and its reply has the offset at which to resume.
         let mut probe_at = 0;
         let mut chunk_at = 0;
         loop {

@@ -17,7 +17,7 @@ use littleraft_wal::{
 };
 
 use self::files::{SnapshotFiles, snapshot_failed};
-use crate::callback::read_only;
+use crate::callback::contain_panic;
 use crate::error::{StartError, StopReason, StorageError};
 use crate::host::threads::RealHost;
 use crate::host::{Host, Observation};
@@ -231,7 +231,7 @@ impl Storage {
 fn first_snapshot<M: RawStateMachine>(machine: &M) -> io::Result<FullSnapshot<M::Snapshot>> {
     Ok(FullSnapshot {
         sessions: Sessions::default().to_bytes(),
-        view: read_only("snapshot", || machine.snapshot())??,
+        view: contain_panic("snapshot", || machine.snapshot())??,
     })
 }
 

@@ -52,7 +52,7 @@ impl Receiver {
         self.chunks.try_send((from, chunk.into())).unwrap();
         self.env.tasks.run();
         match &self.env.reports.take_all()[..] {
-            [Report::ChunkStored(.., reply)] => reply.outcome,
+            [Report::ChunkHandled(.., reply)] => reply.outcome,
             _ => panic!("expected the result of storing a chunk"),
         }
     }

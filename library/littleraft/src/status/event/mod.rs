@@ -135,7 +135,9 @@ impl Observer {
         self.log(event);
         for listener in self.listeners.iter() {
             // The panic has been logged, and there is no request to fail.
-            drop(crate::callback::read_only("observer", || listener(event)));
+            drop(crate::callback::contain_panic("observer", || {
+                listener(event)
+            }));
         }
     }
 
