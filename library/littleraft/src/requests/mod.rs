@@ -369,6 +369,9 @@ impl<M: RawStateMachine> Requests<M> {
         self.commands.clear();
         self.others.clear();
         self.extension = 0;
+        // A ticket owns an unclaimed result, which may keep the state's files open during a repair.
+        self.custom_deadlines = Deadlines::default();
+        self.default_deadlines = Deadlines::default();
     }
 
     pub(crate) fn reopen(&mut self) {

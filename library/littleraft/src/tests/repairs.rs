@@ -1,6 +1,7 @@
 //! Repairs of a running member, and the member file that they depend on.
 
 use std::io;
+use std::sync::Arc;
 
 use littleraft_core::Change;
 
@@ -40,6 +41,23 @@ fn status_shows_why_a_repair_waits() {
         Some(status.joining.unwrap().to_string())
     );
     assert_eq!(outcome(pending), Err(Unavailable::Repairing.into()));
+}
+
+/// A result may be a view of the state's files, which `Builder::before_repair` would wait for.
+#[test]
+fn unclaimed_result_is_dropped_before_a_repair() {
+    let mut node = <Node>::scripted(SECOND);
+    let files = Arc::new(());
+    let view = files.clone();
+    let read = node.replica.read_at_least(0, |_| view);
+    node.run();
+    assert!(read.is_ready());
+    drop(read);
+    node.replica
+        .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
+    node.run();
+    assert!(node.replica.is_repairing());
+    assert_eq!(Arc::strong_count(&files), 1);
 }
 
 /// Returns a cluster whose first node writes its member file only in [`finish_write`].
