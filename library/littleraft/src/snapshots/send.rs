@@ -61,6 +61,8 @@ enum TransferOutcome {
     Rejected,
     /// The follower needs a newer snapshot, or none.
     Obsolete,
+    /// The follower has left the membership. If it returns, it gets a new procedure.
+    Removed,
 }
 
 enum TransferEvent {
@@ -97,6 +99,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                     // The follower needs time to report its new position.
                     return self.core.host.sleep(election_timeout).await;
                 }
+                Ok(TransferOutcome::Removed) => return,
                 Ok(TransferOutcome::Obsolete) => Duration::ZERO,
                 Ok(TransferOutcome::Rejected) => election_timeout * REJECTION_BACKOFF,
                 Err(error) => {
@@ -173,7 +176,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                 .map(TransferEvent::Silence);
             let message =
                 match or(replies.next().map(TransferEvent::Reply), or(chunk, silence)).await {
-                    TransferEvent::Reply(None) => return Ok(TransferOutcome::Obsolete),
+                    TransferEvent::Reply(None) => return Ok(TransferOutcome::Removed),
                     TransferEvent::Reply(Some(reply)) if !window.awaits(reply.number) => continue,
                     TransferEvent::Reply(Some(reply)) => match reply.outcome {
                         SnapshotOutcome::Received => return Ok(TransferOutcome::Received),

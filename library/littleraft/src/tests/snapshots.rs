@@ -3,7 +3,7 @@
 use littleraft_core::Change;
 use littleraft_core::message::MessageClass;
 
-use super::fixture::{Cluster, SECOND, Store, TICK, voter};
+use super::fixture::{Cluster, SECOND, Store, TICK, id, voter};
 use crate::host::TaskKind;
 use crate::status::Event;
 
@@ -189,6 +189,27 @@ fn status_reports_a_snapshot_that_cannot_be_sent() {
     cluster.nodes[leader].inspect(|store| store.fails_snapshots.set(false));
     cluster.wait(change).unwrap();
     assert_eq!(cluster.nodes[leader].status().snapshot_error, None);
+}
+
+/// The removal closes the first transfer's channel while that transfer is backing off.
+#[test]
+fn transfer_ends_if_its_follower_is_removed_and_added_again() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    cluster.leave_behind(follower);
+    cluster.nodes[follower].disk.set_full(true);
+    cluster.until(|cluster| cluster.nodes[follower].count_warnings("receive a snapshot") > 0);
+    cluster.isolate(follower);
+    let member = cluster.nodes[leader].status().members[follower].clone();
+    cluster
+        .change(leader, Change::Remove(id(follower)))
+        .unwrap();
+    drop(cluster.nodes[leader].change(Change::Add(member)));
+    cluster.pass(10 * TICK);
+    cluster.heal();
+    cluster.pass(5 * SECOND);
+    let attempts =
+        cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot(..)));
+    assert!((3..=4).contains(&attempts), "{attempts}");
 }
 
 /// Each task is a thread on a real host.
