@@ -154,7 +154,9 @@ pub(crate) async fn run_member<M: RawStateMachine>(
     let outcome = match Node::start(env, data, sender, &mut reports) {
         Ok(mut node) => {
             let reason = guard(node.serve()).await.unwrap_or_else(|panic| panic);
-            node.shut_down(&reason);
+            guard(async { node.shut_down(&reason) })
+                .await
+                .map_err(StartError::Stopped)?;
             Ok(reason)
         }
         Err(error) => Err(error),

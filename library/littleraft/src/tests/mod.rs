@@ -20,6 +20,7 @@ mod repairs;
 mod requests;
 mod retention;
 mod sessions;
+mod shutdown;
 mod snapshots;
 mod stores;
 mod timers;
