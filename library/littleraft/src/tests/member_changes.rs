@@ -1,9 +1,11 @@
 //! Membership changes under failures. The reported outcome must always be accurate.
 
-use littleraft_core::message::Body;
-use littleraft_core::{Change, ChangeError, Member, Membership, ReplicaId, Role};
+use littleraft_core::message::{Body, Ping};
+use littleraft_core::{
+    Change, ChangeError, Member, MemberId, Membership, Message, ReplicaId, Role,
+};
 
-use super::fixture::{Cluster, ELECTION, Node, SECOND, TICK, id, outcome, voter};
+use super::fixture::{Cluster, ELECTION, Node, SECOND, TICK, heartbeat, id, outcome, voter};
 use crate::Pending;
 use crate::error::{MembersError, StopReason, Unavailable};
 use crate::host::TaskKind;
@@ -275,4 +277,46 @@ fn conditional_self_removal_does_not_claim_another_removal() {
         .unwrap();
     assert_eq!(cluster.await_stop(follower), StopReason::Removed);
     assert_eq!(outcome(own), Err(MembersError::Unknown));
+}
+
+/// Returns a ping that stops the founder in the middle of a step, as a duplicate of its cluster.
+fn conflicting_ping(founder: &Node) -> Message {
+    let ping = Ping {
+        source: voter(1).address,
+        target: voter(0).address,
+        is_caught_up: true,
+        settings_hash: founder.status().membership().settings_hash,
+        ..Ping::default()
+    };
+    Message {
+        cluster: 2,
+        to: MemberId::new(1, 2),
+        body: Body::Ping(ping.into()),
+        ..heartbeat()
+    }
+}
+
+/// The step commits the change and an entry of a later term. Without its receipt, the change would
+/// appear to be lost.
+#[test]
+fn interrupted_last_step_decides_no_change() {
+    let (mut cluster, founder, _) = <Cluster>::start_with(1, |_| {});
+    let [old, new] = [(); 2].map(|()| {
+        let node = cluster.add_node();
+        cluster.change(founder, Change::Add(voter(node))).unwrap();
+        node
+    });
+    cluster.transfer(founder, Some(old)).unwrap();
+    cluster.pass(ELECTION);
+    let change = cluster.nodes[founder].change(set_metadata("x"));
+    cluster.pass(TICK);
+    cluster.nodes[founder].tasks.hold(TaskKind::Raft);
+    cluster.until(|cluster| cluster.nodes[new].status().members[founder].metadata == "x");
+    cluster.transfer(old, Some(new)).unwrap();
+    cluster.pass(ELECTION / 2);
+
+    let node = &mut cluster.nodes[founder];
+    node.tasks.release(TaskKind::Raft);
+    node.deliver(conflicting_ping(node));
+    assert_eq!(outcome(change), Err(MembersError::Unknown));
 }
