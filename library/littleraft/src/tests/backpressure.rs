@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use littleraft_core::{Change, ReplicaId};
 
-use super::fixture::{Cluster, FOREVER, Operation, SECOND, TICK, TIMEOUT};
+use super::fixture::{Cluster, FOREVER, Node, Operation, SECOND, TICK, TIMEOUT};
 use crate::Pending;
-use crate::error::{ProposeError, Unavailable};
+use crate::error::{ProposeError, ReadError, Unavailable};
 
 /// The time per entry of a slow state machine, and the resulting entries per second.
 const COST: Duration = Duration::from_millis(5);
@@ -191,5 +191,25 @@ fn proposal_is_accepted_during_a_catch_up_that_ends_in_time() {
     cluster.heal();
     cluster.pass(SECOND);
     let proposals = burst(&mut cluster, follower, 10);
+    assert_all_succeed(&mut cluster, proposals);
+}
+
+fn slow_read(node: &Node, cost: Duration) -> Pending<(), ReadError> {
+    node.tasks.host.set_cost(Operation::Read, cost);
+    node.replica.read_at_least(0, |_| Operation::Read.perform())
+}
+
+/// The batch takes two seconds, and a read is ready after each of its slices.
+#[test]
+fn reads_cannot_starve_a_slow_batch() {
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    cluster.set_cost(COST);
+    let proposals = burst(&mut cluster, node, 2 * CAPACITY);
+    while !proposals.iter().all(Pending::is_ready) {
+        cluster.pass(TICK);
+        cluster
+            .wait(slow_read(&cluster.nodes[node], SECOND / 2))
+            .unwrap();
+    }
     assert_all_succeed(&mut cluster, proposals);
 }
