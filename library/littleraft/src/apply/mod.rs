@@ -218,6 +218,7 @@ impl<M: RawStateMachine> Applier<M> {
             self.fail_skipped_waiters();
             return Ok(());
         };
+        let started_at = self.workers.host.coarse_uptime();
         if let Apply::Entries(runs) = &batch {
             self.apply_slice(runs).await?;
         } else {
@@ -230,7 +231,7 @@ impl<M: RawStateMachine> Applier<M> {
             self.work
                 .push_front(ApplyWork::Entries(batch, Waiters::new()));
             yield_now().await;
-            self.prefer_ready_reads();
+            self.prefer_ready_reads(self.workers.host.coarse_uptime() - started_at);
         }
         Ok(())
     }
@@ -356,11 +357,14 @@ impl<M: RawStateMachine> Applier<M> {
         }
     }
 
-    /// Lets the reads whose index is applied overtake the rest of a slow batch, within one budget.
-    fn prefer_ready_reads(&mut self) {
+    /// Lets the reads whose index is applied overtake the rest of a slow batch, until they have
+    /// exhausted their budget. The duration of the last `slice` is added to that budget, because
+    /// under sustained load the work never runs out, and the budget is never reset.
+    fn prefer_ready_reads(&mut self, slice: Duration) {
         if self.read_budget.is_zero() {
             return;
         }
+        self.read_budget = (self.read_budget + slice).min(self.timeout / READ_SHARE);
         self.work.extend(self.queue.take_all());
         let applied = self.applied();
         let is_ready =

@@ -213,3 +213,25 @@ fn reads_cannot_starve_a_slow_batch() {
     }
     assert_all_succeed(&mut cluster, proposals);
 }
+
+/// The reads take a tenth of the applier's time, and the applier is never idle.
+#[test]
+fn write_overload_does_not_exhaust_the_read_budget() {
+    let (mut cluster, leader) = measured();
+    cluster.nodes[leader]
+        .tasks
+        .host
+        .set_cost(Operation::Read, 10 * TICK);
+    let mut reads = Vec::new();
+    for _ in 0..150 {
+        drop(burst(&mut cluster, leader, CAPACITY / 5));
+        reads.push(
+            cluster.nodes[leader]
+                .replica
+                .read(|_| Operation::Read.perform()),
+        );
+        cluster.pass(SECOND / 10);
+    }
+    cluster.pass(TIMEOUT);
+    assert_eq!(outcomes(reads).into_iter().find_map(Result::err), None);
+}
