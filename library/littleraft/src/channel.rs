@@ -11,6 +11,8 @@ use std::task::{Context, Poll};
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 
+use crate::callback::contain_panic;
+
 pub(crate) fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let (sender, items) = mpsc::unbounded();
     (
@@ -78,6 +80,16 @@ impl<T> Receiver<T> {
 
     fn try_recv(&mut self) -> Option<T> {
         self.peeked.take().or_else(|| self.items.try_recv().ok())
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    /// Dropping an item fails its request, so a panic in one must not leave the others queued.
+    fn drop(&mut self) {
+        self.items.close();
+        for item in self.take_all() {
+            drop(contain_panic("drop", || drop(item)));
+        }
     }
 }
 
