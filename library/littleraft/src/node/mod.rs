@@ -156,8 +156,8 @@ pub(crate) async fn run_member<M: RawStateMachine>(
             let reason = guard(node.serve()).await.unwrap_or_else(|panic| panic);
             guard(async { node.shut_down(&reason) })
                 .await
-                .map_err(StartError::Stopped)?;
-            Ok(reason)
+                .map(|()| reason)
+                .map_err(StartError::Stopped)
         }
         Err(error) => Err(error),
     };
