@@ -27,19 +27,43 @@
 //! my-crate.opt-level = 1          # the crate with the test
 //! ```
 
+mod actors;
 mod batch;
+mod bootstrap;
+mod checks;
+mod clients;
 mod clock;
-mod cluster;
 mod coverage;
+mod disk;
+mod disk_faults;
+mod driver;
+mod events;
 mod executor;
+mod fault;
+mod histogram;
+mod host;
+mod injection;
 mod journal;
+mod network;
+mod operator;
 mod random;
+#[cfg(test)]
+mod real_threads;
 mod report;
+mod scenarios;
+mod settings;
+mod simulation;
+mod state_machine;
+mod volumes;
+mod world;
 
 pub use batch::in_order;
-pub use cluster::{
-    Chance, Failed, Faults, Histogram, LeaderTasks, Options, Passed, SimDisk, Simulation, simulate,
-    simulate_durable,
-};
 pub use coverage::Coverage;
+pub use disk::SimDisk;
+pub use fault::Faults;
+pub use histogram::Histogram;
+pub use host::leader_tasks::LeaderTasks;
 pub use report::{Report, Violation};
+pub use settings::Options;
+pub use simulation::runs::Simulation;
+pub use simulation::{Chance, Failed, Passed, simulate, simulate_durable};

@@ -1,0 +1,132 @@
+//! Generates the load, and checks that each error of a proposal reports its real cause.
+
+use std::time::Duration;
+
+use littleraft::error::{ProposeError, Unavailable, UnknownCause};
+use littleraft::membership::ReplicaId;
+
+use super::commit_watch::is_commit_overdue;
+use crate::clients::Operation;
+use crate::clients::reads::Read;
+use crate::clock::MILLI;
+use crate::events::SimEvent;
+use crate::fault::Fault;
+use crate::state_machine::Simulated;
+use crate::volumes::Disks;
+use crate::world::World;
+
+/// The allowance for message and disk latency.
+const SLACK_NANOS: u64 = 100 * MILLI;
+
+pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
+    if !world.faults.are_active {
+        return;
+    }
+    let ids: Vec<u64> = world
+        .running()
+        .filter(|id| world.serves_clients(*id))
+        .collect();
+    if !ids.is_empty() {
+        let id = world.random.pick(&ids);
+        if is_commit_overdue(world) {
+            world.request_command(
+                world
+                    .leader()
+                    .filter(|leader| ids.contains(leader))
+                    .unwrap_or(id),
+            );
+        } else if world.random.chance(50) {
+            read_stale(world, id);
+        } else {
+            world.send_request_to(id);
+        }
+    }
+    if let Some(id) = world
+        .joiners()
+        .last()
+        .filter(|id| world.call(*id).is_some())
+        && world.random.chance(100)
+    {
+        world.reach("request submitted to a joining replica");
+        world.request_command(id);
+    }
+    let pause_max = world
+        .disks
+        .as_ref()
+        .map_or(40 * MILLI, Disks::request_pause_max);
+    let after = world.random.between(MILLI, pause_max);
+    world.at(after, SimEvent::Query);
+}
+
+/// Reads the local state, and checks that the replica does not understate its staleness.
+fn read_stale(world: &mut World<'_, impl Simulated>, id: u64) {
+    // A new leader counts its election as contact with the cluster, but a slow disk may have
+    // delayed the election until well after the votes arrived.
+    let campaign = 2 * world.election_nanos();
+    let Some(host) = world.hosts.get_mut(&id) else {
+        return;
+    };
+    let Some(running) = &mut host.running else {
+        return;
+    };
+    let floor = running.applied();
+    let contact = running.progress().contact;
+    let is_alone = running.membership().voters().eq([ReplicaId(id)]);
+    let received_at = host.clock.shows(host.received_at);
+    if contact > received_at + campaign + SLACK_NANOS && !is_alone {
+        let late = (contact - received_at) / MILLI;
+        let text = format!(
+            "replica {id} reported a contact time {late} ms after the last message \
+                 that it received"
+        );
+        world.violate("stale reads", text);
+    }
+    let pending = world.with_replica(id, |_, replica| replica.read_stale(|_| ()));
+    let read = pending.map(|pending| Operation::Read(Read::Stale(floor, pending)));
+    world.clients.open.extend(read);
+}
+
+/// Checks that each proposal error reports its real cause.
+pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
+    use Unavailable::{ApplyPaused, Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
+    for (then, error) in std::mem::take(&mut world.clients.errors) {
+        // Any error is acceptable if the replica has stopped since the command was submitted.
+        let Some(now) = world
+            .call(then.incarnation.id)
+            .filter(|now| now.incarnation == then.incarnation)
+        else {
+            continue;
+        };
+        let is_late = Duration::from_nanos(now.at - then.at) >= then.timeout;
+        let is_true = match error {
+            ProposeError::Unknown(UnknownCause::Timeout) => is_late,
+            ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
+            ProposeError::Unavailable(ApplyPaused) => world.environment.apply_errors > 0,
+            ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
+            ProposeError::TermMismatch { wanted, current } => {
+                then.only_in == Some(wanted) && current != wanted
+            }
+            ProposeError::Unavailable(DiskFull) => world.faults.allows(Fault::FullDisk),
+            ProposeError::Unavailable(Busy) => {
+                world.environment.has_little_room() || then.is_lagging
+            }
+            ProposeError::Unavailable(Repairing) => is_late && world.faults.data_loss.is_some(),
+            // Simulated commands are never too large.
+            _ => false,
+        };
+        if !is_true {
+            let invariant = match error {
+                ProposeError::Unknown(_) => "causes of unknown outcomes",
+                _ => "causes of rejections",
+            };
+            world.violate(
+                invariant,
+                format!(
+                    "{} returned \"{error}\", but the condition that this error reports did \
+                     not occur",
+                    then.incarnation
+                ),
+            );
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Runs each leader's background tasks.
+
+use littleraft::request::ProposeOptions;
+use littleraft::status::State;
+
+use crate::clock::MILLI;
+use crate::events::SimEvent;
+use crate::host::leader_tasks::RunningTasks;
+use crate::state_machine::Simulated;
+use crate::state_machine::probe::Probe;
+use crate::world::World;
+
+/// The interval at which due tasks are polled.
+const INTERVAL: u64 = 50 * MILLI;
+
+/// Proposes the due commands on each leader.
+pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
+    let Some(finder) = world.application.finder.clone() else {
+        return;
+    };
+    let running = world
+        .running()
+        .filter(|id| !world.hosts[id].setup.is_witness);
+    for id in running.collect::<Vec<_>>() {
+        let running = world.member(id);
+        let (progress, known) = (running.progress(), running.leader_tasks.take());
+        if progress.state != State::Leader {
+            continue;
+        }
+        let (term, time) = (progress.term, world.cluster_time(id));
+        let tasks = match known.filter(|tasks| tasks.term() == term) {
+            Some(mut tasks) => {
+                tasks.poll(time);
+                propose_what_is_due(world, id, &mut tasks, time);
+                tasks
+            }
+            None => {
+                let finder = finder.clone();
+                let find = move |probe: &Probe<M>| finder(&probe.machine());
+                RunningTasks::new(
+                    term,
+                    world.with_replica(id, |_, replica| replica.read(find)),
+                )
+            }
+        };
+        world.member(id).leader_tasks = Some(tasks);
+    }
+    world.at(INTERVAL, SimEvent::RunLeaderTasks);
+}
+
+fn propose_what_is_due<M: Simulated>(
+    world: &mut World<'_, M>,
+    id: u64,
+    tasks: &mut RunningTasks<Probe<M>>,
+    time: u64,
+) {
+    for (number, command) in tasks.due(time) {
+        world.reach("background task proposed");
+        let command = world.clients.tag_unchecked(&command);
+        let options = ProposeOptions::new().in_term(tasks.term());
+        let pending = world.with_replica(id, |_, replica| replica.propose_with(command, options));
+        if let Some(pending) = pending {
+            tasks.proposed(number, pending);
+        }
+    }
+}

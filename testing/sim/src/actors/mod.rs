@@ -1,0 +1,7 @@
+//! The clients and the operator, which act on the cluster throughout a run.
+
+pub(crate) mod clients;
+pub(crate) mod commit_watch;
+pub(crate) mod leader_tasks;
+pub(crate) mod operator;
+pub(crate) mod replacement;

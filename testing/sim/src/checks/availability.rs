@@ -1,0 +1,78 @@
+//! Determines whether a set of replicas is sufficient for the cluster to make progress.
+
+use littleraft_core::{LogId, MemberId, Membership, ReplicaId};
+
+use super::quorum::has_quorum;
+use super::{Checks, ReplicaModel};
+
+impl Checks {
+    /// Returns whether the healthy replicas are sufficient to commit entries. The healthy replicas
+    /// must form a majority of every membership that may be in effect. They must also include a
+    /// replica that is eligible to become the leader, and that either has all committed entries or
+    /// can fetch the missing entries from a witness.
+    pub(crate) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
+        self.are_enough_directories(|id| is_well(id.replica.0))
+    }
+
+    /// Like [`are_enough`](Self::are_enough), for the data directories that last ran.
+    pub(crate) fn are_enough_directories(&self, is_well: impl Fn(MemberId) -> bool) -> bool {
+        let is_well = |id| is_well(id) && self.model(id).is_some();
+        let mut memberships = self.memberships().into_iter();
+        memberships.all(|membership| {
+            has_quorum(&membership, is_well) && self.has_successor(&membership, is_well)
+        })
+    }
+
+    fn has_successor(&self, members: &Membership, is_well: impl Fn(MemberId) -> bool) -> bool {
+        let last = self.committed.newest();
+        let well = || self.replicas.values().filter(|replica| is_well(replica.id));
+        let mut could_lead = well().filter(|replica| members.may_lead(replica.id));
+        could_lead.any(|replica| {
+            replica.durable.look().holds(last) || well().any(|other| other.supplies(replica, last))
+        })
+    }
+
+    /// Returns the memberships that may be in effect, which are the committed membership and any
+    /// newer membership in a replica's log.
+    pub(crate) fn memberships(&self) -> Vec<Membership> {
+        let committed = self.changes.newest();
+        let logs = self.replicas.values().flat_map(|replica| {
+            let durable = replica.durable.look().membership().clone();
+            [durable, replica.logical.membership().clone()]
+        });
+        let newer =
+            logs.filter(|it| it.version > committed.version && it.cluster == committed.cluster);
+        let all = newer.chain([committed.clone()]);
+        all.flat_map(promoted).collect()
+    }
+}
+
+impl ReplicaModel {
+    /// Returns whether this witness has all the entries up to `last` that `other` is missing.
+    fn supplies(&self, other: &Self, last: LogId) -> bool {
+        let begins = self.durable.look().base.position;
+        self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)
+    }
+}
+
+/// Returns all memberships that can result from `membership` through automatic promotions.
+fn promoted(membership: Membership) -> Vec<Membership> {
+    let waiting = membership.members.iter();
+    let waiting = waiting.filter(|member| member.promote_when_caught_up);
+    let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();
+    let mut all = vec![membership];
+    for id in waiting {
+        let promoted = |membership: &Membership| {
+            let stable = membership.leave_joint();
+            Some(
+                stable
+                    .with_changes(&membership.promotion(id))
+                    .ok()?
+                    .leave_joint(),
+            )
+        };
+        let mut others = all.iter().filter_map(promoted).collect();
+        all.append(&mut others);
+    }
+    all
+}

@@ -1,0 +1,182 @@
+//! Coverage points for the algorithm's edge cases. They show that the injected faults actually
+//! trigger the intended cases.
+
+use std::collections::BTreeMap;
+
+use littleraft::membership::{Membership, ReplicaId};
+use littleraft::raw::LogId;
+use littleraft::status::State;
+use littleraft::transport::Message;
+use littleraft_core::message::{AppendOutcome, Body, VoteKind};
+
+use super::image::LogImage;
+use super::{ReplicaModel, Step};
+
+/// All coverage points counted in this module.
+pub(crate) const SITUATIONS: &[&str] = &[
+    "term change during sync",
+    "log tail overwritten",
+    "entries overwritten during sync",
+    "membership entry truncated",
+    "unsynced writes lost in a crash",
+    "vote granted in the same term after restart",
+    "two candidates in one term",
+    "TimeoutNow sent",
+    "leader stepped down without a term change",
+    "leader lost during joint membership",
+    "commit by a non-voting leader",
+    "joint membership committed",
+    "snapshot with a joint membership",
+    "entries from an earlier term committed",
+    "append rejected",
+    "message with a stale term received",
+    "message from an earlier process received",
+    "message for a lost directory received",
+    "directory replaced by joint consensus",
+    "replacement dropped after the old directory returned",
+];
+
+/// The last known state of a replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Seen {
+    /// The term at startup.
+    started_in: u64,
+    term: u64,
+    state: Option<State>,
+    is_joint: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CoveragePoints {
+    seen: BTreeMap<ReplicaId, Seen>,
+    /// The first candidate of each term.
+    candidates: BTreeMap<u64, ReplicaId>,
+    /// The coverage points reached since the last call of
+    /// [`Checks::reached`](super::Checks::reached).
+    pub(super) reached: Vec<&'static str>,
+}
+
+impl CoveragePoints {
+    pub(super) fn add(&mut self, holds: bool, what: &'static str) {
+        self.reached.extend(holds.then_some(what));
+    }
+
+    /// Counts the coverage points of a restart. `logical` is the log before the crash, including
+    /// unsynced writes.
+    pub(super) fn started(&mut self, id: ReplicaId, logical: &LogImage, log: &LogImage) {
+        let lost = logical.last() > log.last();
+        self.add(lost, "unsynced writes lost in a crash");
+        let seen = self.seen.entry(id).or_default();
+        let was_leader = seen.state == Some(State::Leader) && seen.is_joint;
+        *seen = Seen {
+            started_in: log.hard.term,
+            term: log.hard.term,
+            ..Seen::default()
+        };
+        self.add(was_leader, "leader lost during joint membership");
+    }
+
+    pub(super) fn arrives(&mut self, message: &Message) {
+        let term = self
+            .seen
+            .get(&message.to.replica)
+            .map_or(0, |seen| seen.term);
+        self.add(message.term < term, "message with a stale term received");
+    }
+
+    /// Counts the coverage points of a committed membership.
+    pub(super) fn changed(&mut self, before: &Membership, now: &Membership) {
+        self.add(now.is_joint(), "joint membership committed");
+        for member in &before.members {
+            let Some((new, next)) = member.replacement.zip(now.member(member.id)) else {
+                continue;
+            };
+            let is_replaced = new.is_promoted && next.directory_id == Some(new.directory_id);
+            self.add(is_replaced, "directory replaced by joint consensus");
+            let is_dropped = next.replacement.is_none() && next.directory_id == member.directory_id;
+            self.add(
+                is_dropped,
+                "replacement dropped after the old directory returned",
+            );
+        }
+    }
+
+    pub(super) fn committed(&mut self, step: &Step<'_>, position: LogId) {
+        if step.raft.state() == State::Leader {
+            let is_earlier = position.term < step.raft.term();
+            self.add(is_earlier, "entries from an earlier term committed");
+            let is_voter = step.raft.membership().is_voter(step.id);
+            self.add(!is_voter, "commit by a non-voting leader");
+        }
+    }
+
+    /// Counts the coverage points of a write. Must be called before the write is added to the log.
+    pub(super) fn writes(&mut self, step: &Step<'_>, known: &ReplicaModel) {
+        let (Some(write), log) = (step.write, &known.logical) else {
+            return;
+        };
+        let durable = known.durable.look().last();
+        let is_flushing = durable != log.last();
+        let changes_term = write.hard_state.term > log.hard.term;
+        self.add(is_flushing && changes_term, "term change during sync");
+        let base = write.base.as_ref();
+        let is_joint = base.is_some_and(|base| base.membership.is_joint());
+        self.add(is_joint, "snapshot with a joint membership");
+        let first = write.entries.first().map(|entry| entry.position.index);
+        let Some(first) = first.filter(|first| *first <= log.last().index) else {
+            return;
+        };
+        self.add(true, "log tail overwritten");
+        let in_flush = log.last().index > durable.index;
+        self.add(in_flush, "entries overwritten during sync");
+        let is_change = log.changes.range(first..).next().is_some();
+        self.add(is_change, "membership entry truncated");
+    }
+
+    pub(super) fn stepped(&mut self, step: &Step<'_>) {
+        let (id, raft) = (step.id, step.raft);
+        let before = self.seen.get(&id).copied().unwrap_or_default();
+        for message in step.sends {
+            match &message.body {
+                Body::TimeoutNow => self.add(true, "TimeoutNow sent"),
+                Body::AppendEntriesReply(reply) => {
+                    let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });
+                    self.add(is_rejected, "append rejected");
+                }
+                Body::RequestVoteReply(reply) => {
+                    let is_again = message.term == before.started_in;
+                    let is_vote = reply.granted && reply.kind != VoteKind::PreVote;
+                    self.add(
+                        is_vote && is_again,
+                        "vote granted in the same term after restart",
+                    );
+                }
+                _ => {}
+            }
+        }
+        let (term, state) = (raft.term(), raft.state());
+        let is_deposed = before.state == Some(State::Leader) && state != State::Leader;
+        self.add(
+            is_deposed && term == before.term,
+            "leader stepped down without a term change",
+        );
+        self.add(
+            is_deposed && before.is_joint,
+            "leader lost during joint membership",
+        );
+        if state == State::Candidate {
+            let first = *self.candidates.entry(term).or_insert(id);
+            self.add(first != id, "two candidates in one term");
+        }
+        let is_joint = raft.membership().is_joint();
+        self.seen.insert(
+            id,
+            Seen {
+                term,
+                state: Some(state),
+                is_joint,
+                ..before
+            },
+        );
+    }
+}

@@ -1,0 +1,65 @@
+//! Checks three guarantees for proposals, in addition to the correctness of their responses:
+//!
+//! - A proposal has an unknown outcome only if one of the three documented causes applies.
+//! - Every error reports its actual cause.
+//! - Commands submitted to the same replica are applied in submission order.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use crate::state_machine::ledger::{Incarnation, Ledger};
+
+/// The state of a replica at the time a command was submitted to it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(crate) incarnation: Incarnation,
+    /// The time on the replica's monotonic clock.
+    pub(crate) at: u64,
+    /// The command's timeout.
+    pub(crate) timeout: Duration,
+    /// The number of snapshot installations that the replica had started.
+    pub(crate) installs: u64,
+    /// The replica's term.
+    pub(crate) term: u64,
+    /// The only term in which the command may be applied.
+    pub(crate) only_in: Option<u64>,
+    /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
+    /// pending proposals, because they would be applied first. Earlier slowness counts, because the
+    /// estimate of the apply rate recovers only as further entries are applied.
+    pub(crate) is_lagging: bool,
+}
+
+impl Call {
+    /// Returns this call with a different timeout.
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Returns this request, optionally restricted to one term.
+    pub(crate) fn only_in(self, only_in: Option<u64>) -> Self {
+        Self { only_in, ..self }
+    }
+}
+
+/// Checks that each replica's commands were applied in submission order. `calls` is keyed by tag,
+/// and tags increase over time.
+pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
+    let mut last = BTreeMap::new();
+    for (&tag, call) in calls {
+        let Some((at, _)) = ledger.find(tag) else {
+            continue;
+        };
+        if let Some((before, _)) = last
+            .insert(call.incarnation, (tag, at))
+            .filter(|(_, earlier_at)| *earlier_at > at)
+        {
+            let (first, second) = (ledger.show(before), ledger.show(tag));
+            let text = format!(
+                "{} received {first} before {second}, but they were applied in reverse order",
+                call.incarnation
+            );
+            ledger.violate("command order", text);
+        }
+    }
+}

@@ -1,0 +1,492 @@
+//! Simulated clients, which send requests to replicas and verify the responses.
+
+pub(crate) mod calls;
+mod history;
+pub(crate) mod reads;
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
+use littleraft::raw::{Bytes, RawStateMachine};
+use littleraft::request::{Committed, ProposeOptions, RequestId, Session};
+use littleraft::{Pending, Replica};
+use littleraft_core::Codec;
+
+use self::calls::{Call, check_order};
+use self::history::History;
+use self::reads::Read;
+use crate::random::Random;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::state_machine::ledger::SharedLedger;
+use crate::state_machine::probe::{Probe, padded, tagged};
+
+/// The leader query, which the state machine answers with its applied index.
+pub(crate) const QUERY: &str = "applied index";
+/// The largest session limit in runs that exercise session eviction.
+const SMALL_SESSION_LIMIT: usize = 3;
+
+/// Picks the cluster's session limit, which is either large or very small.
+pub(crate) fn max_sessions(random: &mut Random) -> usize {
+    if random.chance(500) {
+        4_096
+    } else {
+        random.between(1, SMALL_SESSION_LIMIT as u64) as usize
+    }
+}
+
+/// A command in a session, which may be submitted several times.
+#[derive(Clone)]
+pub(crate) struct SessionRequest {
+    tag: u64,
+    id: RequestId,
+    command: Bytes,
+}
+
+/// A pending client operation.
+pub(crate) enum Operation<M: RawStateMachine> {
+    Command {
+        tag: u64,
+        /// The only term in which the command may be applied.
+        term: Option<u64>,
+        pending: Pending<Committed<M::Response>, ProposeError>,
+    },
+    RequestId {
+        request: SessionRequest,
+        call: Call,
+        pending: Pending<Committed<M::Response>, ProposeError>,
+    },
+    Register(Call, Pending<Session, ProposeError>),
+    /// A linearizable read, with its start time and the highest commit index at that time.
+    Newest {
+        called: u64,
+        committed: u64,
+        pending: Pending<u64, ReadError>,
+    },
+    /// A leader query, with the highest commit index at the time it was sent.
+    Query(u64, Pending<Bytes, ReadError>),
+    Read(Read),
+}
+
+/// The pending operations of all clients, and the results so far.
+pub(crate) struct Clients<M: RawStateMachine> {
+    pub(crate) open: Vec<Operation<M>>,
+    ledger: SharedLedger,
+    pub(crate) history: History,
+    next_tag: u64,
+    /// The highest index of any acknowledged command.
+    answered: u64,
+    /// The highest index that any replica has committed.
+    pub(crate) committed: u64,
+    /// Commands that were reported as not applied.
+    never: Vec<u64>,
+    /// The commands without a session, by tag.
+    calls: BTreeMap<u64, Call>,
+    /// Failed requests whose errors have not been checked yet.
+    pub(crate) errors: Vec<(Call, ProposeError)>,
+    session: Option<Session>,
+    /// The cluster's session limit.
+    pub(crate) max_sessions: usize,
+    /// Commands with an unknown outcome, to be retried.
+    again: Vec<SessionRequest>,
+    /// The session commands that the client has acknowledged, by tag.
+    acknowledged: BTreeMap<u64, SessionRequest>,
+    pub(crate) counts: Counts,
+    /// The number of bytes by which commands are enlarged.
+    pub(crate) padding: usize,
+    /// Coverage points reached.
+    pub(crate) reached: Vec<&'static str>,
+}
+
+/// Operation counts by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    pub(crate) applied: u64,
+    pub(crate) not_applied: u64,
+    /// Rejections caused by backpressure, a subset of `not_applied`.
+    pub(crate) busy: u64,
+    pub(crate) unknown: u64,
+    /// The number of commands whose outcome is unknown because a snapshot was installed. These
+    /// commands are also counted in `unknown`.
+    pub(crate) overtaken: u64,
+    pub(crate) reads: u64,
+    pub(crate) retries: u64,
+}
+
+impl<M: Simulated> Clients<M> {
+    pub(crate) fn new(ledger: SharedLedger, max_sessions: usize) -> Self {
+        Self {
+            open: Vec::new(),
+            ledger,
+            history: History::default(),
+            next_tag: 1,
+            answered: 0,
+            committed: 0,
+            never: Vec::new(),
+            calls: BTreeMap::new(),
+            errors: Vec::new(),
+            session: None,
+            max_sessions,
+            again: Vec::new(),
+            acknowledged: BTreeMap::new(),
+            counts: Counts::default(),
+            padding: 0,
+            reached: Vec::new(),
+        }
+    }
+
+    /// Sends a random request to the replica described by `call`.
+    pub(crate) fn send_request(
+        &mut self,
+        replica: &Replica<Probe<M>>,
+        random: &mut Random,
+        call: Call,
+        workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
+    ) {
+        let has_sessions = M::RESPONSE_ENCODING.is_some();
+        let operation = match random.below(10) {
+            0..=1 if random.chance(500) => return self.read_newest(replica),
+            0..=1 if random.chance(300) => {
+                Operation::Query(self.committed, replica.query_leader(QUERY))
+            }
+            0..=1 => self.read_by_token(replica, random),
+            3..=6 if has_sessions => self.request_id(replica, random, call, workload),
+            _ => {
+                let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
+                let call = if random.chance(200) { impatient } else { call };
+                let term = random.chance(300).then(|| call.term + random.below(2));
+                self.command(replica, random, call, term, workload)
+            }
+        };
+        self.open.push(operation);
+    }
+
+    /// Sends a linearizable read.
+    pub(crate) fn read_newest(&mut self, replica: &Replica<Probe<M>>) {
+        let pending = replica.read(Probe::visible_index);
+        let called = self.history.now;
+        let read = Operation::Newest {
+            called,
+            committed: self.committed,
+            pending,
+        };
+        self.open.push(read);
+    }
+
+    /// Returns whether a proposal may be pending on this replica.
+    pub(crate) fn has_proposals_at(&self, id: u64) -> bool {
+        self.open.iter().any(|operation| match operation {
+            Operation::Command { tag, .. } => self.calls[tag].incarnation.id == id,
+            Operation::RequestId { call, .. } | Operation::Register(call, _) => {
+                call.incarnation.id == id
+            }
+            _ => false,
+        })
+    }
+
+    fn tag(&mut self) -> u64 {
+        self.history.called(self.next_tag);
+        self.next_tag += 1;
+        self.next_tag - 1
+    }
+
+    /// Adds a tag to a command whose response is not checked.
+    pub(crate) fn tag_unchecked(&mut self, command: &[u8]) -> Bytes {
+        tagged(self.tag(), command)
+    }
+
+    /// Sends a read that must observe a given index, which may not be committed yet.
+    fn read_by_token(&mut self, replica: &Replica<Probe<M>>, random: &mut Random) -> Operation<M> {
+        let index = random.between(self.answered / 2, self.answered + 3);
+        Operation::Read(Read::ByToken(
+            index,
+            replica.read_at_least(index, Probe::visible_index),
+        ))
+    }
+
+    /// Proposes a command that is not restricted to a term.
+    pub(crate) fn request_command(
+        &mut self,
+        replica: &Replica<Probe<M>>,
+        random: &mut Random,
+        call: Call,
+        workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
+    ) {
+        let operation = self.command(replica, random, call, None, workload);
+        self.open.push(operation);
+    }
+
+    fn command(
+        &mut self,
+        replica: &Replica<Probe<M>>,
+        random: &mut Random,
+        call: Call,
+        term: Option<u64>,
+        workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
+    ) -> Operation<M> {
+        let tag = self.tag();
+        let mut options = ProposeOptions::new().timeout(call.timeout);
+        options.term = term;
+        let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
+        self.calls.insert(tag, call.only_in(term));
+        Operation::Command { tag, term, pending }
+    }
+
+    /// Proposes a new, retried or duplicated session command, or a session registration.
+    fn request_id(
+        &mut self,
+        replica: &Replica<Probe<M>>,
+        random: &mut Random,
+        call: Call,
+        workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
+    ) -> Operation<M> {
+        let is_over = random.chance(30);
+        let session = self.session.as_mut().filter(|_| !is_over);
+        let Some(session) = session else {
+            return Operation::Register(call, replica.register_session());
+        };
+        let recent = self
+            .acknowledged
+            .values()
+            .nth_back(random.below(8) as usize);
+        let duplicate = recent.filter(|_| random.chance(100));
+        let request = match (self.again.pop(), duplicate) {
+            (Some(again), _) => {
+                self.counts.retries += 1;
+                again
+            }
+            (None, Some(duplicate)) => duplicate.clone(),
+            (None, None) => {
+                let id = session.next_request_id();
+                let tag = self.tag();
+                let command = tagged(tag, &workload(random));
+                SessionRequest { tag, id, command }
+            }
+        };
+        let options = ProposeOptions::new().request_id(request.id);
+        let pending = replica.propose_with(request.command.clone(), options);
+        Operation::RequestId {
+            request,
+            call,
+            pending,
+        }
+    }
+
+    /// Checks all completed operations.
+    pub(crate) fn look(&mut self) {
+        let mut at = 0;
+        while at < self.open.len() {
+            if self.open[at].is_ready() {
+                let ended = self.open.swap_remove(at);
+                self.ended(ended);
+            } else {
+                at += 1;
+            }
+        }
+    }
+
+    fn ended(&mut self, operation: Operation<M>) {
+        match operation {
+            Operation::Command { tag, term, pending } => match pending.wait() {
+                Ok(Committed { response, .. }) => {
+                    self.applied(tag, &response);
+                    self.check_term(tag, term);
+                }
+                Err(error) => self.failed(&[tag], error),
+            },
+            Operation::RequestId {
+                request,
+                call,
+                pending,
+            } => self.attempt_ended(request, call, pending.wait()),
+            Operation::Register(_, pending) => {
+                self.session = pending.wait().ok().or(self.session.take())
+            }
+            Operation::Newest {
+                called,
+                committed,
+                pending,
+            } => {
+                if let Ok(applied) = pending.wait() {
+                    if applied < committed {
+                        let text = format!(
+                            "a read observed index {applied}, but {committed} was committed \
+                             before it started"
+                        );
+                        self.violate("read freshness", text);
+                    }
+                    self.counts.reads += 1;
+                    self.reached.push("linearizable reads");
+                    self.history.read(called, applied);
+                }
+            }
+            Operation::Query(committed, pending) => {
+                let answer = pending.wait().ok();
+                if let Some(index) = answer.and_then(|bytes| u64::from_bytes(bytes).ok()) {
+                    if index < committed {
+                        let text = format!(
+                            "a query was answered at index {index}, but {committed} was committed \
+                             before it was sent"
+                        );
+                        self.violate("leader query freshness", text);
+                    }
+                    self.reached.push("leader queries");
+                }
+            }
+            Operation::Read(read) => match read.ended() {
+                Ok(None) => {}
+                Ok(Some(served)) => {
+                    self.counts.reads += 1;
+                    self.reached.push(served);
+                }
+                Err(Violation { invariant, what }) => self.violate(invariant, what),
+            },
+        }
+    }
+
+    /// Checks the result of one attempt at a session command, and retries it if that is safe.
+    fn attempt_ended(
+        &mut self,
+        request: SessionRequest,
+        call: Call,
+        result: Result<Committed<M::Response>, ProposeError>,
+    ) {
+        let is_duplicate = self.acknowledged.contains_key(&request.tag);
+        match result {
+            Ok(Committed { response, .. }) => {
+                self.applied(request.tag, &response);
+                self.acknowledge(request);
+            }
+            Err(ProposeError::ResponseDiscarded { .. }) if is_duplicate => {
+                self.reached.push("late duplicate rejected");
+            }
+            Err(ProposeError::ResponseDiscarded { .. })
+                if self.ledger.open().may_lack_response(request.tag) =>
+            {
+                self.acknowledge(request);
+            }
+            // This error does not indicate whether an earlier attempt was applied.
+            Err(ProposeError::SessionExpired { session })
+                if self.max_sessions <= SMALL_SESSION_LIMIT =>
+            {
+                self.reached.push("session expired");
+                self.session.take_if(|known| known.id() == session);
+            }
+            Err(error @ (ProposeError::Unknown(_) | ProposeError::Unavailable(_))) => {
+                self.errors.push((call, error));
+                self.again.push(request);
+            }
+            Err(error) => {
+                let text = format!("{} returned \"{error}\" without a cause", call.incarnation);
+                self.violate("sessions", text);
+            }
+        }
+    }
+
+    fn acknowledge(&mut self, request: SessionRequest) {
+        if let Some(session) = &mut self.session {
+            session.acknowledge(request.id);
+        }
+        self.acknowledged.insert(request.tag, request);
+    }
+
+    fn applied(&mut self, tag: u64, response: &M::Response) {
+        self.counts.applied += 1;
+        self.history.answered(tag);
+        let said = format!("{response:?}");
+        let mut ledger = self.ledger.open();
+        let problem = match ledger.find(tag) {
+            None => Some("a command was acknowledged but never applied".into()),
+            Some((at, known)) => {
+                self.answered = self.answered.max(at.index);
+                (known != said).then(|| {
+                    let command = ledger.show(tag);
+                    format!("{command} returned {said}, but applying it produced {known}")
+                })
+            }
+        };
+        problem
+            .into_iter()
+            .for_each(|text| ledger.violate("answers", text));
+    }
+
+    fn check_term(&mut self, tag: u64, wanted: Option<u64>) {
+        let mut ledger = self.ledger.open();
+        let Some((at, _)) = ledger.find(tag) else {
+            return;
+        };
+        if at.term > self.calls[&tag].term {
+            self.reached
+                .push("command applied in a later term than it was submitted");
+        }
+        let Some(wanted) = wanted else { return };
+        self.reached.push("conditional command applied");
+        if at.term != wanted {
+            let text = format!(
+                "{} was restricted to term {wanted}, but was applied in another term",
+                ledger.show(tag)
+            );
+            ledger.violate("conditions", text);
+        }
+    }
+
+    fn failed(&mut self, tags: &[u64], error: ProposeError) {
+        if let ProposeError::TermMismatch { .. } = error {
+            self.reached.push("conditional command rejected");
+        }
+        self.errors.push((self.calls[&tags[0]], error.clone()));
+        let ProposeError::Unknown(cause) = error else {
+            self.counts.not_applied += 1;
+            self.counts.busy += u64::from(error == Unavailable::Busy.into());
+            return self.never.extend(tags);
+        };
+        self.counts.unknown += 1;
+        if cause == UnknownCause::Snapshot {
+            self.counts.overtaken += 1;
+            self.reached.push("unknown outcome caused by a snapshot");
+        }
+    }
+
+    fn violate(&self, invariant: &'static str, text: String) {
+        self.ledger.open().violate(invariant, text);
+    }
+
+    /// Runs the end-of-run checks: no rejected command was applied, no acknowledged command was
+    /// lost, and the history is linearizable.
+    pub(crate) fn check(&self, applied: u64) {
+        if applied < self.answered {
+            let answered = self.answered;
+            let text = format!(
+                "acknowledged index {answered} was lost: the final applied index is {applied}"
+            );
+            self.violate("durability", text);
+        }
+        let mut ledger = self.ledger.open();
+        let lied = self.never.iter().find(|tag| ledger.find(**tag).is_some());
+        if let Some(tag) = lied {
+            let text = format!(
+                "{} was reported as not applied, but it was applied",
+                ledger.show(*tag)
+            );
+            ledger.violate("outcome", text);
+        }
+        check_order(&self.calls, &mut ledger);
+        if let Err(Violation { invariant, what }) = self.history.check(&ledger) {
+            ledger.violate(invariant, what);
+        }
+    }
+}
+
+impl<M: RawStateMachine> Operation<M> {
+    fn is_ready(&self) -> bool {
+        match self {
+            Self::Command { pending, .. } | Self::RequestId { pending, .. } => pending.is_ready(),
+            Self::Register(_, pending) => pending.is_ready(),
+            Self::Newest { pending, .. } => pending.is_ready(),
+            Self::Query(_, pending) => pending.is_ready(),
+            Self::Read(read) => read.is_ready(),
+        }
+    }
+}

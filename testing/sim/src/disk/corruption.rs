@@ -1,0 +1,80 @@
+//! Corruption of stored data.
+
+use std::path::Path;
+
+use super::{SECTOR_BYTES, SimDisk};
+use crate::random::Random;
+
+/// A kind of corruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Corruption {
+    /// A bit is flipped.
+    Bit,
+    /// A sector is zeroed.
+    Zeros,
+    /// A sector is overwritten with random bytes.
+    Garbage,
+    /// A file is deleted.
+    Gone,
+    /// A file is truncated.
+    Truncated,
+    /// A file is zeroed from some offset to its end.
+    ZeroedTail,
+}
+
+impl Corruption {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Bit,
+        Self::Zeros,
+        Self::Garbage,
+        Self::Gone,
+        Self::Truncated,
+        Self::ZeroedTail,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Bit => "bit flipped",
+            Self::Zeros => "sector zeroed",
+            Self::Garbage => "sector overwritten with random bytes",
+            Self::Gone => "file deleted",
+            Self::Truncated => "file truncated",
+            Self::ZeroedTail => "file tail zeroed",
+        }
+    }
+
+    /// Corrupts a part of the file that contains data, and returns the offset of the corruption.
+    /// Returns `None` if the file has no such part.
+    pub(crate) fn inject(self, disk: &SimDisk, path: &Path, random: &mut Random) -> Option<usize> {
+        if self == Self::Gone {
+            disk.lose(path);
+            return Some(0);
+        }
+        disk.change(path, |bytes| {
+            let begin = used_sector(bytes, random)?;
+            let end = (begin + SECTOR_BYTES).min(bytes.len());
+            let at = begin + random.below((end - begin) as u64) as usize;
+            match self {
+                Self::Bit => bytes[at] ^= 1 << random.below(8),
+                Self::Zeros => bytes[begin..end].fill(0),
+                Self::Truncated => bytes.truncate(at),
+                Self::ZeroedTail => bytes[at..].fill(0),
+                _ => bytes[begin..end].fill_with(|| random.next() as u8),
+            }
+            let is_sector = matches!(self, Self::Zeros | Self::Garbage);
+            Some(if is_sector { begin } else { at })
+        })
+    }
+}
+
+fn used_sector(bytes: &[u8], random: &mut Random) -> Option<usize> {
+    let is_used = |begin: &usize| {
+        let end = (begin + SECTOR_BYTES).min(bytes.len());
+        bytes[*begin..end].iter().any(|byte| *byte != 0)
+    };
+    let used: Vec<usize> = (0..bytes.len())
+        .step_by(SECTOR_BYTES)
+        .filter(is_used)
+        .collect();
+    (!used.is_empty()).then(|| random.pick(&used))
+}

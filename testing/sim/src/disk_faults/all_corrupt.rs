@@ -1,0 +1,46 @@
+//! All members find corruption at once, as they would after an upgrade with a bug. None of them may
+//! change any file, so that the cluster continues once the cause is gone.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::layout::await_voters;
+use super::volume::stop_host;
+use crate::clock::SECOND;
+use crate::disk::{MANIFEST, SimDisk};
+use crate::driver::pass;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    world.log_event("all members lose their manifest".into());
+    let mut saved = Vec::new();
+    for id in Vec::from_iter(world.hosts.keys().copied()) {
+        stop_host(world, id);
+        let (disk, volume) = (world.hosts[&id].disk.clone(), world.volume(id).clone());
+        saved.push((id, volume, disk.detach(&[MANIFEST]), finished_files(&disk)));
+        world.volume(id).is_corrupt = true;
+        world.down(id);
+    }
+    pass(world, 4 * SECOND)?;
+    for (id, volume, manifest, contents) in saved {
+        let is_kept = finished_files(&world.hosts[&id].disk) == contents;
+        world.ensure(is_kept, "corruption erases nothing", || {
+            format!("{id} changed its files, although no member is intact")
+        })?;
+        stop_host(world, id);
+        world.hosts[&id].disk.attach(&manifest);
+        *world.volume(id) = volume;
+        world.down(id);
+    }
+    world.reach("all members corrupt, and nothing erased");
+    await_voters(world, world.hosts.len())
+}
+
+/// Returns the contents of all files except unfinished snapshots, which any start may delete.
+fn finished_files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = disk.contents();
+    files.retain(|path, _| path.extension().is_none_or(|extension| extension != "tmp"));
+    files
+}

@@ -1,0 +1,133 @@
+//! Advances the simulated time, and dispatches each event.
+
+use crate::actors::clients::{check_errors, send_request};
+use crate::actors::commit_watch::check_commit_pause;
+use crate::actors::leader_tasks::run_leader_tasks;
+use crate::actors::operator::{poll_changes, poll_transfers, supervise};
+use crate::actors::replacement::operate;
+use crate::clock::SECOND;
+use crate::events::SimEvent;
+use crate::injection::isolated_leader::{read_on, strand};
+use crate::injection::{interrupt, next_fault};
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The maximum number of scheduled events. Only a message storm exceeds it.
+const DUE_MAX: usize = 50_000;
+
+pub(crate) fn pass(world: &mut World<'_, impl Simulated>, nanos: u64) -> Result<(), Violation> {
+    let end = world.now + nanos;
+    while world.now < end {
+        step(world)?;
+    }
+    Ok(())
+}
+
+/// Runs until the condition holds. Returns `false` if it does not hold within ten seconds.
+pub(crate) fn step_until<M: Simulated>(
+    world: &mut World<'_, M>,
+    is_so: impl Fn(&World<'_, M>) -> bool,
+) -> Result<bool, Violation> {
+    let end = world.now + 10 * SECOND;
+    while world.now < end && !is_so(world) {
+        step(world)?;
+    }
+    Ok(is_so(world))
+}
+
+pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    if world.queue.iter().len() > DUE_MAX {
+        world.violate(
+            "no message storms",
+            format!("more than {DUE_MAX} events are scheduled"),
+        );
+    }
+    let (time, due) = world
+        .queue
+        .pop()
+        .expect("event queue should never be empty");
+    world.now = time;
+    world.clients.history.now = time;
+    world.ledger.open().now = time;
+    world.clients.committed = world.checks.committed();
+    let Some(due) = unless_held_up(world, due) else {
+        return Ok(());
+    };
+    note(world, &due);
+    match due {
+        SimEvent::Run { id, start, .. } | SimEvent::Wake { id, start }
+            if !world.hosts[&id].has_process(start) => {}
+        SimEvent::Run { id, task, .. } => {
+            world.run_task(id, task);
+            world.schedule(id);
+        }
+        SimEvent::Wake { id, .. } => world.wake(id),
+        SimEvent::Arrive(to, message) => world.arrive(to, &message),
+        SimEvent::Unreachable { id, address } => {
+            world.with_process(id, |process| {
+                process.inbox.unreachable(&address, "no route")
+            });
+        }
+        SimEvent::Crashed { id, address } => {
+            world.with_process(id, |process| process.inbox.crashed(&address));
+        }
+        SimEvent::Repeat(to, message) => world.repeat_after_restart(to, &message),
+        SimEvent::Query => send_request(world),
+        SimEvent::Fault => next_fault(world),
+        SimEvent::Interrupt(id) => interrupt(world, id),
+        SimEvent::Start(id) => world.start(id),
+        SimEvent::Strand(id) => strand(world, id),
+        SimEvent::CutOff(id) => world.cut_off(id),
+        SimEvent::ReadOn { id, until } => read_on(world, id, until),
+        SimEvent::Rush(id) => world.send_request_to(id),
+        SimEvent::Repair(id) => world.repair(id),
+        SimEvent::Operate => operate(world),
+        SimEvent::Supervise => supervise(world),
+        SimEvent::EndOfPause(id) => world.end_of_pause(id),
+        SimEvent::RunLeaderTasks => run_leader_tasks(world),
+        SimEvent::TearChange(leader) => world.tear_change(leader),
+        SimEvent::EndOfTear { leader, committed } => world.end_of_tear(leader, committed),
+    }
+    world.clients.look();
+    let mut reached = std::mem::take(&mut world.clients.reached);
+    reached.append(&mut world.ledger.open().reached);
+    for what in reached.into_iter().chain(world.checks.reached()) {
+        world.reach(what);
+    }
+    check_errors(world);
+    poll_changes(world);
+    world.poll_repair();
+    check_commit_pause(world);
+    poll_transfers(world);
+    world.check()
+}
+
+/// Returns the event if it can run now, and defers it otherwise.
+fn unless_held_up(world: &mut World<'_, impl Simulated>, due: SimEvent) -> Option<SimEvent> {
+    let id = match &due {
+        SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } => *id,
+        SimEvent::Unreachable { id, .. } | SimEvent::Crashed { id, .. } => *id,
+        SimEvent::Arrive(to, _) => *to,
+        _ => return Some(due),
+    };
+    match world.hosts.get_mut(&id) {
+        Some(host) => host.stall.admit(due),
+        None => Some(due),
+    }
+}
+
+/// Logs an event before it is processed. Events that are not handled here are logged by the
+/// code that processes them.
+fn note(world: &mut World<'_, impl Simulated>, due: &SimEvent) {
+    let (now, journal) = (world.now, &mut world.journal);
+    match due {
+        SimEvent::Run { id, task, .. } => {
+            let kind = task.kind;
+            journal.count(now, [*id, kind as u64, 0], format_args!("{id} {kind:?}"));
+        }
+        SimEvent::Wake { id, .. } => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
+        SimEvent::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
+        _ => {}
+    }
+}

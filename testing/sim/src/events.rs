@@ -1,0 +1,92 @@
+//! The events of a run, and their queue.
+
+use std::collections::BTreeMap;
+
+use littleraft::transport::Message;
+
+use crate::executor::TaskId;
+
+/// A scheduled event.
+pub(crate) enum SimEvent {
+    Run {
+        id: u64,
+        start: u64,
+        task: TaskId,
+    },
+    Wake {
+        id: u64,
+        start: u64,
+    },
+    /// A message arrives at a host, which may not be the intended one.
+    Arrive(u64, Box<Message>),
+    /// A host restarts, and immediately receives this message again.
+    Repeat(u64, Box<Message>),
+    /// A replica is notified that its messages to a peer may have been lost.
+    Unreachable {
+        id: u64,
+        address: String,
+    },
+    /// A replica's transport reports that a peer has crashed.
+    Crashed {
+        id: u64,
+        address: String,
+    },
+    Query,
+    Fault,
+    /// A fault is injected into a replica that is receiving a snapshot.
+    Interrupt(u64),
+    Start(u64),
+    Strand(u64),
+    CutOff(u64),
+    /// Clients keep sending requests to this replica until the given time.
+    ReadOn {
+        id: u64,
+        until: u64,
+    },
+    /// A client that was waiting for a leader sends a request.
+    Rush(u64),
+    Repair(u64),
+    Operate,
+    /// The operator checks for replicas that need help in order to join.
+    Supervise,
+    /// A leader that was paused during a read confirmation round resumes.
+    EndOfPause(u64),
+    /// Each leader runs its background tasks.
+    RunLeaderTasks,
+    /// The cluster is partitioned during this leader's membership change.
+    TearChange(u64),
+    /// The partition that was injected during a membership change ends. The fields hold the leader
+    /// and its commit index from the time at which the partition started.
+    EndOfTear {
+        leader: u64,
+        committed: u64,
+    },
+}
+
+/// Events in the order of their times, and then of their scheduling.
+#[derive(Default)]
+pub(crate) struct EventQueue {
+    events: BTreeMap<(u64, u64), SimEvent>,
+    last_number: u64,
+}
+
+impl EventQueue {
+    pub(crate) fn push(&mut self, time: u64, event: SimEvent) {
+        self.last_number += 1;
+        self.events.insert((time, self.last_number), event);
+    }
+
+    /// Removes the next event, and returns it with its time.
+    pub(crate) fn pop(&mut self) -> Option<(u64, SimEvent)> {
+        let ((time, _), event) = self.events.pop_first()?;
+        Some((time, event))
+    }
+
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &SimEvent> {
+        self.events.values()
+    }
+
+    pub(crate) fn cancel(&mut self, is_cancelled: impl Fn(&SimEvent) -> bool) {
+        self.events.retain(|_, event| !is_cancelled(event));
+    }
+}

@@ -1,0 +1,96 @@
+//! Background tasks that run on the leader, such as lease expiration. If a leader steps down or its
+//! commands are rejected, the next leader must complete the tasks.
+
+use std::sync::Arc;
+
+use littleraft::Pending;
+use littleraft::error::{ProposeError, ReadError};
+use littleraft::raw::RawStateMachine;
+use littleraft::request::Committed;
+
+/// The background tasks of one leader in one term. All times are cluster time, in nanoseconds since
+/// the Unix epoch.
+pub trait LeaderTasks: Send {
+    /// Called when this replica is the leader of `term` and its state machine has applied the
+    /// entries of all earlier terms.
+    fn lead(&mut self, term: u64, time: u64);
+    /// Returns the commands that are due, each with an identifying number. The commands can only be
+    /// applied in the current term.
+    fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)>;
+    /// Reports the outcome of the command with this number.
+    fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>);
+    /// Describes any unfinished work. Called after the cluster has run without faults for 15
+    /// seconds.
+    fn left(&self) -> Option<String>;
+}
+
+/// Creates a leader's background tasks from its state machine.
+pub(crate) type TaskFactory<M> = Arc<dyn Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync>;
+
+/// A leader's running tasks. The tasks are dropped together with the replica. Otherwise, they could
+/// still write to the disk through their open files after the replica has restarted.
+pub(crate) struct RunningTasks<M: RawStateMachine> {
+    term: u64,
+    found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
+    duties: Option<Box<dyn LeaderTasks>>,
+    open: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
+}
+
+impl<M: RawStateMachine> RunningTasks<M> {
+    /// Creates the tasks of `term`, which start once the read `found` has returned them.
+    pub(crate) fn new(term: u64, found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>) -> Self {
+        Self {
+            term,
+            found,
+            duties: None,
+            open: Vec::new(),
+        }
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Returns the commands that are due, each with its number.
+    pub(crate) fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)> {
+        self.duties
+            .as_mut()
+            .map_or(Vec::new(), |duties| duties.due(time))
+    }
+
+    pub(crate) fn proposed(
+        &mut self,
+        number: u64,
+        pending: Pending<Committed<M::Response>, ProposeError>,
+    ) {
+        self.open.push((number, pending));
+    }
+
+    /// Returns the tasks, once they have started.
+    pub(crate) fn started(&self) -> Option<&dyn LeaderTasks> {
+        self.duties.as_deref()
+    }
+
+    /// Passes the results of the read and of the commands to the tasks.
+    pub(crate) fn poll(&mut self, time: u64) {
+        if let Some(found) = self.found.take_if(|found| found.is_ready()) {
+            self.duties = found.wait().ok();
+            let term = self.term;
+            self.duties
+                .iter_mut()
+                .for_each(|duties| duties.lead(term, time));
+        }
+        if self.found.is_none() && self.duties.is_none() {
+            // The read failed. Retry at the next poll.
+            self.term = 0;
+        }
+        let all = std::mem::take(&mut self.open).into_iter();
+        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
+        self.open = open;
+        for (number, pending) in ended {
+            let outcome = pending.wait().map(drop);
+            let duties = self.duties.iter_mut();
+            duties.for_each(|duties| duties.ended(number, outcome.clone()));
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Slow links, each with a latency, a bandwidth and a queue.
+//!
+//! Each message class behaves like a TCP connection. It delivers its messages in order, and keeps
+//! the link's queue full while it has a backlog, which delays the other classes.
+
+use std::collections::BTreeMap;
+
+use littleraft_core::Message;
+use littleraft_core::message::MessageClass;
+
+use crate::clock::{MILLI, SECOND};
+use crate::random::Random;
+
+/// The worst properties of any link. Times are in nanoseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) latency: u64,
+    pub(crate) bytes_per_second: u64,
+    /// The time that a full queue takes to drain.
+    pub(crate) queue: u64,
+}
+
+pub(crate) struct Links {
+    pub(crate) limits: Limits,
+    /// A replica whose large messages are dropped.
+    pub(crate) blackhole: Option<u64>,
+    links: BTreeMap<(u64, u64), Link>,
+}
+
+struct Link {
+    limits: Limits,
+    /// When all messages so far will have been transmitted.
+    free_at: u64,
+    /// The same for each class.
+    classes: BTreeMap<MessageClass, u64>,
+}
+
+/// The size of the largest message that passes a blackhole.
+pub(crate) const MTU: usize = 1_500;
+
+impl Links {
+    pub(crate) fn generate(random: &mut Random) -> Self {
+        let limits = Limits {
+            latency: random.pick(&[5, 75, 300, 500]) * MILLI,
+            bytes_per_second: random.pick(&[64 << 10, 256 << 10, 4 << 20]),
+            queue: random.pick(&[10, 100, 500]) * MILLI,
+        };
+        Self {
+            limits,
+            blackhole: None,
+            links: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the time until a message arrives, or `None` if it is dropped.
+    pub(crate) fn transmit(
+        &mut self,
+        now: u64,
+        (from, to): (u64, u64),
+        message: &Message,
+        random: &mut Random,
+    ) -> Option<u64> {
+        if self.blackhole == Some(from) && message.bytes() > MTU {
+            return None;
+        }
+        let link = self.links.entry((from, to)).or_insert_with(|| Link {
+            limits: Limits {
+                latency: self.limits.latency / random.pick(&[1, 1, 1, 10]),
+                bytes_per_second: self.limits.bytes_per_second * random.pick(&[1, 1, 1, 10]),
+                ..self.limits
+            },
+            free_at: 0,
+            classes: BTreeMap::new(),
+        });
+        let duration = link.limits.transfer_time(message.bytes());
+        let start = link.free_at.clamp(now, now + link.limits.queue);
+        link.free_at = link.free_at.max(now) + duration;
+        let end = link.classes.entry(message.class()).or_default();
+        *end = start.max(*end) + duration;
+        Some(*end + link.limits.latency - now)
+    }
+}
+
+impl Limits {
+    pub(crate) fn transfer_time(&self, bytes: usize) -> u64 {
+        bytes as u64 * SECOND / self.bytes_per_second
+    }
+}

@@ -1,0 +1,118 @@
+//! Submits commands until the cluster commits one.
+
+use crate::clock::{MILLI, SECOND};
+use crate::driver::{pass, step};
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The time allowed for the other replicas to elect a leader, or for the replica with the last copy
+/// of the data to detect the divergence.
+pub(super) const PATIENCE: u64 = 20 * SECOND;
+/// The deadline for the other replicas to commit a command.
+const WITHOUT_NANOS: u64 = 10 * SECOND;
+
+/// Checks that a command is committed within ten times the maximum election timeout. Before
+/// submitting the command, this method waits for earlier operations to finish and for lagging
+/// replicas to catch up.
+pub(crate) fn commit_again(
+    world: &mut World<'_, impl Simulated>,
+    well: &[u64],
+    when: &str,
+) -> Result<(), Violation> {
+    pass(world, 3 * SECOND)?;
+    let before = world.clients.counts.applied;
+    // Growing logs extend the wait, but they may grow forever without a commit.
+    let deadline = world.now + 300 * SECOND;
+    let (mut since, mut length) = (world.now, 0);
+    while world.clients.counts.applied == before {
+        let shortest = shortest_log(world, well);
+        if shortest > length {
+            (since, length) = (world.now, shortest);
+        }
+        if world.now > deadline.min(since + 20 * world.effective_timeout()) {
+            // A membership change in progress may have changed the quorum.
+            if !world.checks.are_enough(|id| well.contains(&id)) {
+                return Ok(());
+            }
+            let text = format!("{when}, but {well:?} cannot commit");
+            world.violate("liveness", text);
+        }
+        well.iter().for_each(|id| world.request_command(*id));
+        pass(world, 20 * MILLI)?;
+    }
+    Ok(())
+}
+
+fn shortest_log(world: &World<'_, impl Simulated>, well: &[u64]) -> u64 {
+    let members = world.checks.members();
+    let belongs = |id: &&u64| {
+        members
+            .member(littleraft::membership::ReplicaId(**id))
+            .is_some()
+    };
+    let running = well.iter().filter(belongs);
+    let running = running.filter_map(|id| world.hosts[id].running.as_ref());
+    let lasts = running.map(|replica| replica.raft().durable());
+    lasts.min().unwrap_or_default()
+}
+
+pub(super) fn commit_without(
+    world: &mut World<'_, impl Simulated>,
+    id: u64,
+    others: &[u64],
+) -> Result<(), Violation> {
+    let (before, until) = (world.clients.counts.applied, world.now + WITHOUT_NANOS);
+    while world.clients.counts.applied == before {
+        if world.now > until {
+            let text = format!("{others:?} cannot commit without {id}");
+            world.violate("liveness", text);
+        }
+        if world.clients.open.is_empty() {
+            let other = world.random.pick(others);
+            world.send_request_to(other);
+        }
+        step(world)?;
+    }
+    Ok(())
+}
+
+/// Submits commands to these replicas until a command is applied. Returns `false` on timeout.
+pub(super) fn commit_by(
+    world: &mut World<'_, impl Simulated>,
+    ids: &[u64],
+) -> Result<bool, Violation> {
+    let (before, until) = (world.clients.counts.applied, world.now + PATIENCE);
+    while world.clients.counts.applied == before && world.now < until {
+        ids.iter().for_each(|id| world.request_command(*id));
+        pass(world, 20 * MILLI)?;
+    }
+    Ok(world.clients.counts.applied > before)
+}
+
+/// Partitions the replicas in `behind` and commits three commands on the leader. Returns the
+/// resulting commit index of `last`, or `None` if the term changed or the commands were not
+/// committed.
+pub(super) fn leave_behind(
+    world: &mut World<'_, impl Simulated>,
+    behind: &[u64],
+    leader: u64,
+    last: u64,
+) -> Result<Option<u64>, Violation> {
+    let (term, before) = term_and_committed(world, last);
+    for id in behind {
+        world.break_down(*id, Fault::Isolated);
+    }
+    for _ in 0..3 {
+        commit_by(world, &[leader])?;
+    }
+    let (now, committed) = term_and_committed(world, last);
+    Ok((now == term && committed >= before + 3).then_some(committed))
+}
+
+fn term_and_committed(world: &World<'_, impl Simulated>, id: u64) -> (u64, u64) {
+    let running = world.hosts[&id].running.as_ref();
+    let progress = running.map(|replica| replica.progress());
+    progress.map_or((0, 0), |progress| (progress.term, progress.committed))
+}

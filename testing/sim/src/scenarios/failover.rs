@@ -1,0 +1,68 @@
+//! Checks that requests survive leader failover: all commands submitted to the surviving members
+//! are applied.
+
+use std::time::Duration;
+
+use crate::clients::calls::Call;
+use crate::clock::MILLI;
+use crate::driver::pass;
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The number of commands that are submitted before the leader fails. The same number is submitted
+/// afterward.
+const COMMANDS: u64 = 4;
+/// The timeout of each command. Slow disks and split votes may require several elections.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Makes the leader of a settled cluster fail while the other members have pending commands. A
+/// command may have an unknown outcome only if its replica installed a snapshot.
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let can_be_spared = |leader: &u64| world.checks.are_enough(|other| other != *leader);
+    let Some(leader) = world.leader().filter(can_be_spared) else {
+        return Ok(());
+    };
+    let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
+    kinds.retain(|fault| world.faults.allows(*fault));
+    let mut remaining = world.members();
+    remaining.retain(|id| *id != leader && !world.hosts[id].setup.is_witness);
+    if kinds.is_empty() || remaining.is_empty() {
+        return Ok(());
+    }
+    let (before, kind) = (world.clients.counts, world.random.pick(&kinds));
+    give_commands(world, &remaining)?;
+    world.log_event(format!("{kind:?} at the leader {leader}"));
+    world.break_down(leader, kind);
+    give_commands(world, &remaining)?;
+    while !world.clients.open.is_empty() {
+        pass(world, 10 * MILLI)?;
+    }
+    let now = world.clients.counts;
+    let lost = 2 * COMMANDS - (now.applied - before.applied) - (now.overtaken - before.overtaken);
+    if lost > 0 {
+        let text = format!("{lost} commands failed because of the failure of leader {leader}");
+        world.violate("requests survive failover", text);
+    }
+    world.reach("failover without failed requests");
+    world.repair(leader);
+    world.start(leader);
+    world.check()
+}
+
+fn give_commands(
+    world: &mut World<'_, impl Simulated>,
+    remaining: &[u64],
+) -> Result<(), Violation> {
+    for _ in 0..COMMANDS {
+        let id = world.random.pick(remaining);
+        let call = world
+            .call(id)
+            .map(|call| Call::with_timeout(call, PATIENCE));
+        call.into_iter().for_each(|call| world.give_command(call));
+        let after = world.random.below(2 * MILLI);
+        pass(world, after)?;
+    }
+    Ok(())
+}

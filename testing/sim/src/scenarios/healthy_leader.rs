@@ -1,0 +1,56 @@
+//! Checks that a healthy leader keeps its leadership when any one other replica fails, even if the
+//! cluster is idle.
+
+use crate::driver::pass;
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// Takes one follower of a settled cluster offline for several election timeouts, and then
+/// brings it back online. The leader must not change.
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let Some(leader) = world.leader() else {
+        return Ok(());
+    };
+    let kinds = [
+        Fault::Pause,
+        Fault::HungDisk,
+        Fault::Kill,
+        Fault::Isolated,
+        Fault::OneWay,
+    ];
+    let kinds = kinds
+        .into_iter()
+        .filter(|fault| world.faults.allows(*fault));
+    let kinds: Vec<Fault> = kinds.collect();
+    let mut spared = world.members();
+    spared.retain(|id| *id != leader && world.checks.are_enough(|other| other != *id));
+    let mut away = None;
+    if !kinds.is_empty() && !spared.is_empty() {
+        let (id, kind) = (world.random.pick(&spared), world.random.pick(&kinds));
+        world.log_event(format!("{kind:?} at {id} while {leader} is leader"));
+        world.break_down(id, kind);
+        away = Some(id);
+    }
+    stays(world, leader)?;
+    if let Some(id) = away {
+        world.repair(id);
+        world.start(id);
+        world.reach("follower returned without disrupting the leader");
+    }
+    stays(world, leader)
+}
+
+/// Checks that this replica remains the leader for several election timeouts.
+fn stays(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
+    let term = world.leaders.keys().last().copied();
+    let timeouts = world.random.between(1, 10);
+    pass(world, timeouts * world.election_nanos())?;
+    let stays = world.leader() == Some(leader) && world.leaders.keys().last().copied() == term;
+    if !stays {
+        let text = format!("replica {leader} lost the leadership of a settled cluster");
+        world.violate("leader stability", text);
+    }
+    world.check()
+}

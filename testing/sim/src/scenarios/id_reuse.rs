@@ -1,0 +1,60 @@
+//! Scenario: a member gets a new data directory while another replica is offline. Afterward, both
+//! replicas are needed to form a majority.
+
+use littleraft::membership::ReplicaId;
+
+use super::commits::{commit_again, commit_by};
+use super::settle::unsettled;
+use crate::clock::{MILLI, SECOND};
+use crate::driver::pass;
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// ```text
+///   lost     is wiped, and returns under its old id; only it has the newest entry
+///   away     still expects the old data directory of `lost`
+///   behind   lacks the newest entry
+///   the other two are killed
+/// ```
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let members = world.members();
+    let are_all_full = members.iter().all(|id| world.may_lead(*id));
+    let is_allowed = world.faults.allows(Fault::Wipe) && !world.may_lose_contact();
+    let Ok([lost, away, behind, killed @ ..]) = <[u64; 5]>::try_from(world.in_any_order(members))
+    else {
+        return Ok(());
+    };
+    if !is_allowed || !are_all_full || !world.can_be_spared(lost) {
+        return Ok(());
+    }
+    world.log_event(format!("{lost} is wiped while {away} is offline"));
+    world.break_down(away, Fault::Isolated);
+    world.wipe(lost);
+    let until = world.now + 60 * SECOND;
+    while world.faults.data_loss.is_some() && world.now < until {
+        pass(world, 20 * MILLI)?;
+    }
+    world.ensure(world.faults.data_loss.is_none(), "repair", || {
+        format!("a majority is healthy, but {}", unsettled(world))
+    })?;
+    pass(world, 3 * SECOND)?;
+    // The operator may have used a different ID for the replacement.
+    if world.checks.members().is_voter(ReplicaId(lost)) {
+        world.break_down(behind, Fault::Isolated);
+        commit_by(world, &[lost])?;
+        killed
+            .iter()
+            .for_each(|id| world.break_down(*id, Fault::Kill));
+        world.network.cut.clear();
+        commit_again(
+            world,
+            &[lost, away, behind],
+            "one replica was offline while another got a new data directory",
+        )?;
+        world.reach("quorum with a member replaced while a peer was offline");
+    }
+    world.repair_all();
+    Ok(())
+}

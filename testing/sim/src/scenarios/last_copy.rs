@@ -1,0 +1,187 @@
+//! Unrecoverable data loss: a majority is wiped, or members are restored from outdated backups.
+//! Acknowledged writes may be lost, so these scenarios run last and disable the usual checks.
+//!
+//! One replica, called the *last copy*, still has all the data. It must keep that data, stop
+//! serving requests once it detects that the other replicas have diverged, and report the cause.
+
+use littleraft::membership::ReplicaId;
+
+use super::commits::{PATIENCE, commit_by, leave_behind};
+use super::restored_member;
+use crate::checks::LogImage;
+use crate::clock::{MILLI, SECOND};
+use crate::disk::SimDisk;
+use crate::driver::pass;
+use crate::events::SimEvent;
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The time for which wiped members are observed.
+const LATE: u64 = 5 * SECOND;
+
+/// In some runs, makes all replicas except one lose data.
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let kinds = [Fault::OlderCopy, Fault::WipedMajority];
+    let kinds = kinds
+        .into_iter()
+        .filter(|fault| world.faults.allows(*fault));
+    let kinds: Vec<Fault> = kinds.collect();
+    let mut voters = world.members();
+    let all_are_full = voters.iter().all(|id| !world.hosts[id].setup.is_witness);
+    voters.retain(|id| world.can_be_spared(*id) && votes(world, *id));
+    if kinds.is_empty() || voters.len() < 3 || !all_are_full {
+        return Ok(());
+    }
+    match world.random.pick(&kinds) {
+        Fault::OlderCopy if world.members().len() == 3 && world.random.chance(500) => {
+            let leader = world.leader();
+            let (first, others): (Vec<u64>, Vec<u64>) =
+                voters.into_iter().partition(|id| Some(*id) == leader);
+            let all = [first, world.in_any_order(others)].concat();
+            all.try_into()
+                .map_or(Ok(()), |all| restored_member::run(world, all))
+        }
+        Fault::OlderCopy => restore_older_copies(world, voters),
+        _ => empty_majority(world, voters),
+    }
+}
+
+fn votes(world: &World<'_, impl Simulated>, id: u64) -> bool {
+    let running = world.hosts[&id].running.as_ref();
+    running.is_some_and(|replica| replica.membership().is_voter(ReplicaId(id)))
+}
+
+/// ```text
+///   1   restored from an old backup     elects a leader together with 2
+///   2   was partitioned, and is lagging
+///   3   has all data                    restarts after the election
+/// ```
+fn restore_older_copies(
+    world: &mut World<'_, impl Simulated>,
+    voters: Vec<u64>,
+) -> Result<(), Violation> {
+    let Some(leader) = world.leader().filter(|id| voters.contains(id)) else {
+        return Ok(());
+    };
+    let mut others = world.in_any_order(voters);
+    others.retain(|id| *id != leader);
+    let behind = others.split_off(others.len().div_ceil(2));
+    let mut restored = world.in_any_order([others, vec![leader]].concat());
+    let last = restored.pop().expect("list should contain the leader");
+
+    let disks = restored.iter().map(|id| world.hosts[id].disk.copy());
+    let copies: Vec<SimDisk> = disks.collect();
+    if leave_behind(world, &behind, leader, last)?.is_none() {
+        return Ok(());
+    }
+
+    world.log_event(format!(
+        "{restored:?} are restored from outdated backups, and {last} has all data"
+    ));
+    let kept = begin_last_copy(world, last);
+    for (id, copy) in restored.iter().zip(copies) {
+        world.replace_disk(*id, copy);
+    }
+    let others = [restored, behind].concat();
+    others.iter().for_each(|id| world.start(*id));
+    if !commit_by(world, &others)? {
+        return Ok(());
+    }
+    world.start(last);
+    let until = world.now + PATIENCE;
+    while world.hosts[&last].process.is_some() && world.now < until {
+        pass(world, 20 * MILLI)?;
+    }
+    check_cause(world, last)?;
+    // The cause must persist across a restart.
+    world.start(last);
+    check_cause(world, last)?;
+    world.reach(Fault::OlderCopy.name());
+    check_kept(world, last, &kept)
+}
+
+/// Checks that wiped initial members do not bootstrap the cluster again while another initial
+/// member has not been wiped, even if that member is down.
+fn empty_majority(
+    world: &mut World<'_, impl Simulated>,
+    voters: Vec<u64>,
+) -> Result<(), Violation> {
+    let majority = voters.len() / 2 + 1;
+    let mut wiped = world.in_any_order(voters);
+    let last = wiped.pop().expect("there should be at least three voters");
+    let initial = world.initial_members.len();
+    wiped.retain(|id| *id <= initial as u64);
+    wiped.truncate(majority);
+    if wiped.len() < majority || wiped.len() == initial {
+        return Ok(());
+    }
+    world.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
+    let kept = begin_last_copy(world, last);
+    for id in &wiped {
+        world.replace_disk(*id, SimDisk::default());
+    }
+    let others: Vec<u64> = world
+        .hosts
+        .keys()
+        .copied()
+        .filter(|id| *id != last)
+        .collect();
+    others.into_iter().for_each(|id| world.start(id));
+    let late = world.random.pick(&[0, SECOND, LATE]);
+    pass(world, late)?;
+    world.start(last);
+    let until = world.now + LATE;
+    while world.now < until {
+        pass(world, 20 * MILLI)?;
+        let initial_member = wiped.iter().find(|id| world.claims_leadership(**id));
+        world.ensure(initial_member.is_none(), "single bootstrap", || {
+            format!("wiped replica {initial_member:?} became leader although {last} has all data")
+        })?;
+    }
+    world.reach(Fault::WipedMajority.name());
+    check_kept(world, last, &kept)
+}
+
+/// Stops all replicas and disables the usual checks. Returns the log of replica `last`, which
+/// that replica must preserve.
+fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage {
+    world.ledger.open().is_closed = true;
+    for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+        world.end(id);
+        world.hosts[&id].disk.survive_kill();
+    }
+    world.network.cut.clear();
+    world.queue.cancel(|due| matches!(due, SimEvent::Start(_)));
+    world.hosts[&last].durable.look().clone()
+}
+
+/// Checks that replica `last` has stopped, and that its error reports that the other replicas
+/// have lost entries.
+fn check_cause(world: &World<'_, impl Simulated>, last: u64) -> Result<(), Violation> {
+    let host = &world.hosts[&last];
+    let names_it = host.last_error.contains("have lost committed entries");
+    world.ensure(
+        host.running.is_none() && names_it,
+        "last copy stops",
+        || {
+            let words = &host.last_error;
+            format!(
+                "the other replicas lost entries that {last} has, but the last error of \
+                 {last} is {words:?}"
+            )
+        },
+    )
+}
+
+fn check_kept(
+    world: &World<'_, impl Simulated>,
+    last: u64,
+    kept: &LogImage,
+) -> Result<(), Violation> {
+    let now = world.hosts[&last].durable.look().clone();
+    world.ensure(now.continues(kept), "last copy preserved", || {
+        format!("{last} had all data ({kept}), but now has {now}")
+    })
+}

@@ -1,0 +1,69 @@
+//! Scenario: a leftover process or a test instance must neither take a member's place nor add
+//! itself.
+
+use littleraft::internal::token_hash;
+use littleraft_core::join::JoinRequest;
+use littleraft_core::message::Body;
+use littleraft_core::{MemberId, Message, ReplicaId};
+
+use super::settle::leader_of_full_voters;
+use crate::clock::MILLI;
+use crate::driver::pass;
+use crate::fault::Fault;
+use crate::report::Violation;
+use crate::settings::setup::TOKEN;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// Checks that a leftover process or a test instance cannot take a member's place or add itself.
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let is_allowed = world.faults.allows(Fault::Forgery) && world.faults.allows(Fault::Kill);
+    if !is_allowed || world.random.chance(500) {
+        return Ok(());
+    }
+    let Some(leader) = leader_of_full_voters(world)? else {
+        return Ok(());
+    };
+    let members = &world.checks.members().members;
+    let member = members.iter().find(|member| member.id.0 != leader);
+    let member = member.expect("cluster should have followers").clone();
+    let mut from = MemberId::new(member.id, world.random.next() | 1);
+    let mut request = JoinRequest {
+        address: member.address,
+        witness: false,
+        token_hash: Some(token_hash(TOKEN)),
+        may_add: false,
+        initial_members: Vec::new(),
+    };
+    // Except in the first case, the member is silent, so that a valid request would succeed.
+    let case = world.random.below(4);
+    match case {
+        0 => {}
+        1 => request.address = "elsewhere".into(),
+        2 => request.token_hash = Some(token_hash("another token")),
+        _ => (from.replica, request.address) = (ReplicaId(1 << 20), "elsewhere".into()),
+    }
+    if case > 0 {
+        world.break_down(member.id.0, Fault::Kill);
+        pass(world, 2 * world.effective_timeout())?;
+    }
+    world.log_event(format!("{leader} receives {request:?} from {from:?}"));
+    let message = Message {
+        cluster: 0,
+        from,
+        to: MemberId::new(0, 0),
+        process: 1,
+        term: 0,
+        body: Body::Join(request.into()),
+    };
+    world.deliver(leader, message);
+    pass(world, 100 * MILLI)?;
+    world.ensure(
+        !world.checks.has_admitted(from),
+        "no leftover processes",
+        || format!("the cluster has admitted {from:?}"),
+    )?;
+    world.reach("leftover process rejected");
+    world.start(member.id.0);
+    Ok(())
+}

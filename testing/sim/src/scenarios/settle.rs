@@ -1,0 +1,152 @@
+//! Waits until the cluster has recovered from all faults, and compares the states of its members.
+
+use littleraft::membership::ReplicaId;
+use littleraft::status::State;
+
+use crate::actors::operator::stop_unknown_peers;
+use crate::clock::SECOND;
+use crate::driver::{pass, step};
+use crate::fault::DataLoss;
+use crate::host::running::Running;
+use crate::operator::QUIET_NANOS;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The time that the cluster has to recover after all faults are repaired.
+const RECOVERY_NANOS: u64 = 60 * SECOND;
+
+pub(crate) fn settle(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let until = world.now + RECOVERY_NANOS;
+    while !is_settled(world) {
+        stop_unknown_peers(world);
+        if world.now > until {
+            let unsettled = unsettled(world);
+            world.violate(
+                "liveness",
+                format!("one minute after all faults were repaired, {unsettled}"),
+            );
+        }
+        step(world)?;
+    }
+    Ok(())
+}
+
+fn is_settled(world: &World<'_, impl Simulated>) -> bool {
+    unsettled(world).is_empty()
+}
+
+pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
+    if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = world.faults.data_loss {
+        return format!("replica {id} has not been removed or promoted yet");
+    }
+    if let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = world.faults.data_loss {
+        let error = &world.hosts[&id].last_error;
+        return format!("replica {id} has not been repaired: {error}");
+    }
+    if !world.clients.open.is_empty() || !world.operator.changes.is_empty() {
+        let (operations, changes) = (world.clients.open.len(), world.operator.changes.len());
+        return format!(
+            "{operations} operations and {changes} membership changes are still pending"
+        );
+    }
+    if !world.operator.joins.is_empty() {
+        return "a new replica is still waiting to join".into();
+    }
+    if let Some(id) = world.misplaced() {
+        return format!("the address of replica {id} has not been updated");
+    }
+    if !world.operator.transfers.is_empty() {
+        return "a leadership transfer is still pending".into();
+    }
+    let is_down = |id: &u64| world.hosts[id].running.is_none();
+    if let Some(id) = world.members().into_iter().find(is_down) {
+        let error = &world.hosts[&id].last_error;
+        return format!("replica {id} is not running: {error}");
+    }
+    let mut members = world.checks.members().members.iter();
+    if let Some(member) = members.find(|member| member.replacement.is_some()) {
+        return format!("the replacement of replica {} has not ended", member.id);
+    }
+    let all: Vec<_> = world
+        .members_running()
+        .map(|replica| (replica.progress(), replica.applied()))
+        .collect();
+    let Some((leader, _)) = all
+        .iter()
+        .find(|(progress, _)| progress.state == State::Leader)
+    else {
+        return "there is no leader".into();
+    };
+    let is_witness = |id| world.hosts[&id].setup.is_witness;
+    if world.leader().is_some_and(is_witness) {
+        return "a witness has not transferred leadership yet".into();
+    }
+    if let Some(id) = preferred(world) {
+        return format!("replica {id} has a higher priority than the leader");
+    }
+    let (last, term) = (leader.last, leader.term);
+    let lags = all
+        .iter()
+        .find(|(progress, applied)| *applied != last || progress.term != term);
+    match lags {
+        Some((progress, applied)) => {
+            format!("a replica has applied only {applied} of {last} entries: {progress:?}")
+        }
+        None => String::new(),
+    }
+}
+
+/// Returns a voter with a higher priority than the leader's.
+fn preferred(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
+    let leader = world.hosts[&world.leader()?].running.as_ref()?.raft();
+    let members = leader.membership();
+    let ours = members.member(leader.config().id.replica)?.priority;
+    let mut others = members.members.iter();
+    let better =
+        others.find(|member| member.priority > ours && members.may_lead(member.member_id()));
+    better.map(|member| member.id)
+}
+
+/// Returns the leader if all members are full voters, and the cluster can lose any one of them.
+pub(super) fn leader_of_full_voters(
+    world: &mut World<'_, impl Simulated>,
+) -> Result<Option<u64>, Violation> {
+    pass(
+        world,
+        (world.operator.last_change + QUIET_NANOS).saturating_sub(world.now),
+    )?;
+    let is_spare = |id: &u64| world.can_be_spared(*id) && world.may_lead(*id);
+    // The leader has no contact yet with a replica that has just restarted.
+    let reaches_all = |id: &u64| {
+        let followers = world.hosts[id]
+            .running
+            .iter()
+            .flat_map(|it| it.raft().followers());
+        followers.count() + 1 == world.members().len()
+    };
+    let leader = world.leader().filter(is_spare).filter(reaches_all);
+    Ok(leader.filter(|_| world.members().iter().all(is_spare)))
+}
+
+/// Checks that all members have the same state.
+pub(crate) fn check_digests(world: &World<'_, impl Simulated>) {
+    let machines = Vec::from_iter(world.members_running().filter_map(Running::machine));
+    let states = Vec::from_iter(machines.iter().map(|machine| machine.lock()));
+    if world
+        .application
+        .is_same
+        .is_some_and(|is_same| states.iter().any(|state| !is_same(&states[0], state)))
+    {
+        let text = "all members applied the same entries, but their states differ, so the state \
+                    machine is not deterministic or its snapshots are incomplete";
+        world.violate("state machine safety", text.into());
+    }
+    drop(states);
+    let digests = Vec::from_iter(machines.iter().filter_map(|machine| machine.digest()));
+    if digests.iter().any(|digest| *digest != digests[0]) {
+        let text =
+            format!("all members applied the same entries, but their digests differ: {digests:x?}");
+        world.violate("state machine safety", text);
+    }
+}

@@ -1,0 +1,92 @@
+//! Scenario: a clearly worse leader is replaced, and equally slow members never trade leadership.
+
+use std::time::Duration;
+
+use super::settle::leader_of_full_voters;
+use crate::clock::{MILLI, SECOND};
+use crate::driver::pass;
+use crate::fault::Fault;
+use crate::host::degradation::Degradation;
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The time within which a slow leader must be replaced, and for which a good one must stay.
+const PERIOD: u64 = 30 * SECOND;
+
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    if !world.faults.allows(Fault::Degraded) {
+        return Ok(());
+    }
+    let Some(leader) = leader_of_full_voters(world)? else {
+        return Ok(());
+    };
+    // Earlier faults may have left the members with different timeouts.
+    for id in world.members() {
+        world.set_own_timing(id, world.settings.timing);
+    }
+    world.reach(Fault::Degraded.name());
+    let degradation = Degradation::generate(world.election_nanos(), &mut world.random);
+    let members = &world.checks.members().members;
+    let has_priorities = members.iter().any(|member| member.priority > 0);
+    let may_keep_leader = match degradation {
+        Degradation::ErraticDisk(_) => true,
+        Degradation::Distance(_) | Degradation::Jitter(_) => has_priorities,
+        _ => false,
+    };
+    // With clock drift, one member's pings can repeatedly fall just before the common pause, so
+    // that only its round trips include that pause.
+    let is_uniform = world.settings.drift == 0 || !matches!(degradation, Degradation::Throttled(_));
+    if may_keep_leader || (world.random.chance(400) && is_uniform) {
+        degrade(world, &world.members(), degradation);
+        check_no_election(world, PERIOD)?;
+        world.reach("equally slow members kept their leader");
+    } else {
+        degrade(world, &[leader], degradation);
+        await_replacement(world, leader)?;
+        check_no_election(world, PERIOD / 2)?;
+        world.reach("slow leader replaced");
+    }
+    Ok(())
+}
+
+fn degrade(world: &mut World<'_, impl Simulated>, hosts: &[u64], degradation: Degradation) {
+    world.log_event(format!("{hosts:?} become slow: {degradation:?}"));
+    for &id in hosts {
+        let host = world.host(id);
+        (host.degradation, host.was_slow_in) = (Some(degradation), Some(host.start));
+    }
+}
+
+fn await_replacement(world: &mut World<'_, impl Simulated>, slow: u64) -> Result<(), Violation> {
+    let until = world.now + PERIOD;
+    while world.leader().is_none_or(|leader| leader == slow) {
+        world.ensure(world.now < until, "slow leader is replaced", || {
+            format!("{slow} is still the leader")
+        })?;
+        write_and_wait(world)?;
+    }
+    Ok(())
+}
+
+fn check_no_election(
+    world: &mut World<'_, impl Simulated>,
+    duration: u64,
+) -> Result<(), Violation> {
+    let (elections, until) = (world.leaders.len(), world.now + duration);
+    while world.now < until {
+        write_and_wait(world)?;
+        world.ensure(world.leaders.len() == elections, "leader stability", || {
+            "leadership moved, although no member is faster than the leader".into()
+        })?;
+    }
+    Ok(())
+}
+
+fn write_and_wait(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let id = world.random.pick(&Vec::from_iter(world.running()));
+    if let Some(call) = world.call(id) {
+        world.give_command(call.with_timeout(Duration::from_nanos(2 * PERIOD)));
+    }
+    pass(world, 300 * MILLI)
+}

@@ -1,0 +1,62 @@
+//! Scenario: a leader cannot read old data while the cluster needs it for a majority. It must keep
+//! running until the other members have returned, and must then be repaired.
+
+use littleraft::internal::Corruption;
+use littleraft::membership::ReplicaId;
+
+use crate::clock::{MILLI, SECOND};
+use crate::disk::SNAPSHOTS_DIR;
+use crate::driver::pass;
+use crate::fault::{DataLoss, Fault};
+use crate::report::Violation;
+use crate::state_machine::Simulated;
+use crate::world::World;
+
+/// The deadline for the repair.
+const REPAIR_NANOS: u64 = 120 * SECOND;
+
+pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let is_allowed = world.faults.allows(Fault::Rot) && world.faults.allows(Fault::Kill);
+    let Some(id) = world
+        .leader()
+        .filter(|_| is_allowed && !world.may_lose_contact())
+    else {
+        return Ok(());
+    };
+    let members = world.checks.members().clone();
+    if !world.can_be_spared(id) || !world.has_current_member_file(id) {
+        return Ok(());
+    }
+    let others = members.voters().filter(|voter| *voter != ReplicaId(id));
+    let minority = (members.voters().count() - 1) / 2;
+    let down = Vec::from_iter(others.take(minority).map(|voter| voter.0));
+    let is_needed = !members.has_quorum(|voter| voter.0 != id && !down.contains(&voter.0));
+    down.iter()
+        .for_each(|id| world.break_down(*id, Fault::Kill));
+    // The leader detects the failures with its pings, which it sends once per second.
+    pass(world, 3 * SECOND)?;
+
+    world.log_event(format!(
+        "{id} cannot read a snapshot while {down:?} are down"
+    ));
+    world.checks.lose(id);
+    world.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+    let corruption = Corruption::State(SNAPSHOTS_DIR.into());
+    world.inject(id, |injector| injector.unreadable(corruption));
+    pass(world, 2 * SECOND)?;
+    let has_stopped = world.hosts[&id].running.is_none();
+    world.ensure(!(is_needed && has_stopped), "postponed repair", || {
+        format!("{id} stopped for a repair although the others are not a majority")
+    })?;
+
+    down.iter().for_each(|id| world.start(*id));
+    let deadline = world.now + REPAIR_NANOS;
+    while world.faults.data_loss.is_some() {
+        world.ensure(world.now < deadline, "liveness", || {
+            format!("{id} is not repaired although the others are a majority")
+        })?;
+        pass(world, 100 * MILLI)?;
+    }
+    world.reach("unreadable old data led to a repair");
+    Ok(())
+}

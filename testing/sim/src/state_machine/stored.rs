@@ -1,0 +1,166 @@
+//! Makes an in-memory state machine durable. The state and its log position are stored in one file,
+//! which is replaced atomically.
+
+use std::io;
+use std::io::Read;
+use std::path::Path;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use littleraft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
+use littleraft_core::{Codec, DecodeError, codec};
+use littleraft_wal::Disk;
+use minicbor::{Decode, Encode};
+
+use crate::disk::{MACHINE_DIR, SimDisk};
+use crate::random::hash;
+use crate::settings::setup::Setup;
+
+const CHECKSUM_BYTES: usize = 8;
+
+pub(crate) struct Stored {
+    disk: SimDisk,
+    /// The state that survives a crash.
+    stored: (LogId, LibraryState),
+    /// The number of commits between two writes of the state.
+    every: u64,
+    since: u64,
+    /// The latest commit, unless it has been written.
+    pending: Option<(LogId, LibraryState)>,
+    /// Whether each command is written before its batch is committed.
+    stores_commands: bool,
+    /// The index of the last command that was written in that way, or zero.
+    applied: u64,
+    /// Whether the file exists.
+    pub(crate) exists: bool,
+}
+
+impl Stored {
+    /// Restores `machine` from the disk.
+    pub(crate) fn open<M: RawStateMachine>(
+        disk: SimDisk,
+        setup: &Setup,
+        machine: &mut M,
+    ) -> io::Result<Self> {
+        let mut kept = Self {
+            disk,
+            stored: Default::default(),
+            every: setup.stored_every,
+            stores_commands: setup.stores_commands,
+            applied: 0,
+            since: 0,
+            pending: None,
+            exists: false,
+        };
+        let path = Path::new(MACHINE_DIR).join("state");
+        let file = match kept.disk.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(kept),
+            other => other?,
+        };
+        // After a process crash, the file and its directory entry may exist only in the page cache.
+        file.sync_data()?;
+        kept.disk.sync_dir(Path::new(MACHINE_DIR))?;
+        let mut bytes = vec![0; file.length()? as usize];
+        file.read_at(&mut bytes, 0)?;
+        let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
+        let Content(position, library, state, applied) = parse(bytes.into()).map_err(damaged)?;
+        machine.restore(&mut state.reader() as &mut dyn Read)?;
+        (kept.stored, kept.exists) = ((position, LibraryState(library)), true);
+        kept.applied = applied;
+        Ok(kept)
+    }
+
+    pub(crate) fn applied_index(&self) -> Option<u64> {
+        self.stores_commands.then_some(self.applied)
+    }
+
+    pub(crate) fn reset_applied_index(&mut self) {
+        self.applied = 0;
+    }
+
+    /// Writes the state after the command at `index`, if each command has its own transaction.
+    pub(crate) fn store_command<M: RawStateMachine>(
+        &mut self,
+        index: u64,
+        machine: &M,
+    ) -> io::Result<()> {
+        if !self.stores_commands {
+            return Ok(());
+        }
+        self.applied = index;
+        let (upto, library) = self.pending.take().unwrap_or_else(|| self.last_persisted());
+        self.write(upto, &library, machine)
+    }
+
+    pub(crate) fn last_persisted(&self) -> (LogId, LibraryState) {
+        self.stored.clone()
+    }
+
+    pub(crate) fn commit<M: RawStateMachine>(
+        &mut self,
+        upto: LogId,
+        library: &LibraryState,
+        machine: &M,
+    ) -> io::Result<()> {
+        self.since += 1;
+        if self.since < self.every {
+            self.pending = Some((upto, library.clone()));
+            return Ok(());
+        }
+        self.write(upto, library, machine)
+    }
+
+    /// Makes the latest commit durable.
+    pub(crate) fn sync<M: RawStateMachine>(&mut self, machine: &M) -> io::Result<()> {
+        let pending = self.pending.take();
+        pending.map_or(Ok(()), |(upto, library)| {
+            self.write(upto, &library, machine)
+        })
+    }
+
+    pub(crate) fn write<M: RawStateMachine>(
+        &mut self,
+        upto: LogId,
+        library: &LibraryState,
+        machine: &M,
+    ) -> io::Result<()> {
+        (self.since, self.pending) = (0, None);
+        let mut state = Vec::new();
+        machine.snapshot()?.write_to(&mut state)?;
+        let dir = Path::new(MACHINE_DIR);
+        let file = self.disk.create(&dir.join("state.tmp"))?;
+        let content = Content(upto, library.0.clone(), state.into(), self.applied);
+        file.write_at(&encode(&content), 0)?;
+        file.sync_data()?;
+        self.disk
+            .rename(&dir.join("state.tmp"), &dir.join("state"))?;
+        self.disk.sync_dir(dir)?;
+        (self.stored, self.exists) = ((upto, library.clone()), true);
+        Ok(())
+    }
+}
+
+/// The contents of the state file, after its checksum.
+#[derive(Encode, Decode)]
+#[cbor(context_bound = "AsRef<Bytes>")]
+struct Content(
+    #[n(0)] LogId,
+    #[cbor(n(1), with = "codec::payload")] Bytes,
+    #[cbor(n(2), with = "codec::payload")] Bytes,
+    #[n(3)] u64,
+);
+
+fn encode(content: &Content) -> BytesMut {
+    let content = content.to_bytes();
+    let mut bytes = BytesMut::with_capacity(CHECKSUM_BYTES + content.len());
+    bytes.put_u64_le(hash(0, &content));
+    bytes.put_slice(&content);
+    bytes
+}
+
+fn parse(mut bytes: Bytes) -> Result<Content, DecodeError> {
+    let checksum = bytes.try_get_u64_le().unwrap_or_default();
+    if hash(0, &bytes) != checksum {
+        return Err(DecodeError::Invalid("checksum mismatch".into()));
+    }
+    Content::from_bytes(bytes)
+}

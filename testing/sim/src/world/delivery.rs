@@ -1,0 +1,148 @@
+//! Delays, drops and duplicates the messages between replicas. A message goes to the address that
+//! its sender has chosen.
+
+use littleraft::transport::Message;
+use littleraft_core::Codec;
+use littleraft_core::join::JoinOutcome;
+use littleraft_core::message::{Body, VoteKind};
+
+use super::World;
+use crate::clock::{MICRO, MILLI};
+use crate::events::SimEvent;
+use crate::fault::Fault;
+use crate::host::process::Phase;
+use crate::host::recorder::Outbox;
+use crate::state_machine::Simulated;
+
+impl<M: Simulated> World<'_, M> {
+    pub(super) fn send_from(&mut self, id: u64, outbox: Outbox) {
+        for (message, address) in outbox.messages.into_iter().zip(outbox.addresses) {
+            if let Some(to) = self.recipient(&address, &message) {
+                self.send(id, to, address, message);
+            }
+        }
+    }
+
+    /// Returns the host that receives a message. Unless replicas can move, every address of a
+    /// replica is an alias for its host, so that wrong ones can be recorded freely.
+    fn recipient(&self, address: &str, message: &Message) -> Option<u64> {
+        let named = message.to.replica.0;
+        if named != 0 && !self.has_addresses() {
+            return Some(named);
+        }
+        self.network.host_at(address)
+    }
+
+    fn send(&mut self, from: u64, to: u64, address: String, message: Message) {
+        let environment = if self.faults.allows(Fault::Loss) {
+            self.environment
+        } else {
+            self.environment.without_loss()
+        };
+        let is_cut = self.network.cut.contains(&(from, to));
+        // The sender cannot detect which direction of a link has failed, so a failure in either
+        // direction may cause the peer to be reported as unreachable.
+        let is_doubted = is_cut || self.network.cut.contains(&(to, from));
+        if is_doubted && self.random.chance(300) {
+            let after = self.random.below(50 * MILLI);
+            self.at(after, SimEvent::Unreachable { id: from, address });
+        }
+        if is_cut || self.random.chance(environment.loss) {
+            return;
+        }
+        if let Some(links) = &mut self.network.links {
+            if let Some(after) = links.transmit(self.now, (from, to), &message, &mut self.random) {
+                self.at(after, SimEvent::Arrive(to, Box::new(message)));
+            }
+            return;
+        }
+        for _ in 0..=u64::from(self.random.chance(environment.copies)) {
+            let is_far = self.hosts.get(&to).is_some_and(|host| host.is_far);
+            let late = self.random.chance(environment.late) || is_far;
+            let most = if late {
+                environment.late_max
+            } else {
+                environment.delay_max
+            };
+            let mut after = environment.some(&mut self.random, 20 * MICRO, most);
+            let degradation = |id| self.hosts.get(&id)?.degradation;
+            if let Some(degradation) = degradation(from).or(degradation(to)) {
+                after += degradation.message_delay(&mut self.random);
+            }
+            if !self.faults.are_active {
+                after = self.network.keep_order((from, to), self.now + after) - self.now;
+            }
+            self.at(after, SimEvent::Arrive(to, Box::new(message.clone())));
+        }
+    }
+
+    pub(crate) fn arrive(&mut self, to: u64, message: &Message) {
+        let message = self.carried(message);
+        let Some(host) = self.hosts.get_mut(&to) else {
+            return;
+        };
+        match (&host.running, &message.body) {
+            (Some(running), Body::Pong(ping, _)) => {
+                let sender = running.membership().member(message.from.replica);
+                if sender.is_some_and(|member| member.address != ping.target) {
+                    self.reach("replica discovered at an unrecorded address");
+                }
+            }
+            (None, _) | (_, Body::Ping(_) | Body::Join(_) | Body::JoinReply(_)) => {}
+            _ if message.to.replica.0 != to => {}
+            _ => {
+                host.received_at = self.now;
+                if message.cluster == self.cluster {
+                    self.checks.arrives(self.now, &message);
+                }
+            }
+        }
+        let is_vote =
+            matches!(&message.body, Body::RequestVote(vote) if vote.kind != VoteKind::PreVote);
+        if is_vote && self.faults.allows(Fault::Loss) && self.random.chance(10) {
+            let after = self.random.below(10 * MILLI);
+            self.at(after, SimEvent::Repeat(to, message.clone().into()));
+        }
+        self.deliver(to, message);
+    }
+
+    /// Encodes and decodes a message, as the real transport does.
+    fn carried(&mut self, message: &Message) -> Message {
+        let bytes = message.to_bytes();
+        self.journal.received(self.now, message, &bytes);
+        Message::from_bytes(bytes).expect("encoded message should decode")
+    }
+
+    /// Delivers a duplicate of a vote request to a voter that has just restarted.
+    pub(crate) fn repeat_after_restart(&mut self, to: u64, message: &Message) {
+        if self.faults.may_inject(Fault::Kill) && self.hosts[&to].running.is_some() {
+            self.log_event(format!("{to} is killed during an election"));
+            self.kill(to);
+            self.start(to);
+            self.arrive(to, message);
+        }
+    }
+
+    /// Passes a message to the process of a host, if it has one.
+    pub(crate) fn deliver(&mut self, to: u64, message: Message) {
+        self.with_process(to, |process| {
+            if let (Phase::Waiting, Body::JoinReply(reply)) = (process.phase, &message.body)
+                && matches!(reply.outcome, JoinOutcome::Accepted(_))
+            {
+                process.phase = Phase::Entering;
+            }
+            process.inbox.deliver(message);
+        });
+    }
+
+    /// Drops in-flight messages on partitioned links.
+    pub(crate) fn drop_partitioned_messages(&mut self) {
+        let is_lost = |due: &SimEvent| match due {
+            SimEvent::Arrive(to, message) => {
+                self.network.cut.contains(&(message.from.replica.0, *to))
+            }
+            _ => false,
+        };
+        self.queue.cancel(is_lost);
+    }
+}

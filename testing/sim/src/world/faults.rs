@@ -1,0 +1,177 @@
+//! Starts and ends the basic faults: crashes, stalls and partitions.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use littleraft_core::{Input, Timing};
+
+use super::World;
+use crate::clock::{MILLI, SECOND};
+use crate::disk::SimDisk;
+use crate::events::SimEvent;
+use crate::fault::Fault;
+use crate::host::stall::Stall;
+use crate::state_machine::Simulated;
+
+impl<M: Simulated> World<'_, M> {
+    /// Injects a fault that lasts until it is explicitly repaired.
+    pub(crate) fn break_down(&mut self, id: u64, kind: Fault) {
+        match kind {
+            Fault::Pause => self.stall(id).is_paused = true,
+            Fault::HungDisk => self.stall(id).disk_hangs = true,
+            Fault::Kill => {
+                self.end(id);
+                self.hosts[&id].disk.survive_kill();
+                let starts = |due: &SimEvent| matches!(due, SimEvent::Start(of) if *of == id);
+                self.queue.cancel(starts);
+            }
+            // The replica can send but not receive.
+            Fault::OneWay => {
+                let others = self.hosts.keys().copied();
+                self.network.cut.extend(others.map(|other| (other, id)));
+            }
+            _ => self.network.separate(id, self.hosts.keys().copied()),
+        }
+    }
+
+    pub(crate) fn kill(&mut self, id: u64) {
+        self.end(id);
+        self.hosts[&id].disk.survive_kill();
+        self.down(id);
+    }
+
+    pub(crate) fn cut_power(&mut self, id: u64) {
+        self.end(id);
+        self.hosts[&id].disk.cut_power(&mut self.random);
+        self.down(id);
+    }
+
+    pub(crate) fn end(&mut self, id: u64) {
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        host.process_at(self.now);
+        if let Some(process) = host.process.take() {
+            process.crash(&host.disk, &mut self.random);
+        }
+        host.repair = None;
+        if host.running.take().is_some() {
+            self.report_crash(id);
+        }
+    }
+
+    /// In half of the cases, notifies the other replicas of a crash, as a transport would.
+    fn report_crash(&mut self, peer: u64) {
+        if self.random.chance(500) {
+            return;
+        }
+        for id in Vec::from_iter(self.running()) {
+            let after = self.random.below(10 * MILLI);
+            let address = self.network.address_of(peer);
+            self.at(after, SimEvent::Crashed { id, address });
+        }
+    }
+
+    pub(crate) fn cut_off(&mut self, id: u64) {
+        // False reports must not affect safety, and in particular not leases.
+        if self.hosts[&id].running.is_some() {
+            self.report_crash(id);
+        }
+        self.network.separate(id, self.hosts.keys().copied());
+        self.repair_later(id);
+    }
+
+    /// Partitions the replicas in `ours` from the other replicas, and schedules the end of the
+    /// partition.
+    pub(crate) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
+        let others = self.hosts.keys().filter(|id| !ours.contains(id));
+        for other in others {
+            self.network.separate(*other, ours.iter().copied());
+        }
+        ours.iter()
+            .for_each(|id| self.at(after, SimEvent::Repair(*id)));
+    }
+
+    pub(crate) fn stall(&mut self, id: u64) -> &mut Stall {
+        &mut self.hosts.get_mut(&id).expect("replica should exist").stall
+    }
+
+    /// Starts or stops holding back the results of a running replica's log reads.
+    pub(crate) fn delay_reads(&mut self, id: u64, are_delayed: bool) {
+        if let Some(running) = &self.hosts[&id].running {
+            let term = running.raft().term();
+            self.with_process(id, |process| process.log_reads.hold_all(are_delayed, term));
+        }
+    }
+
+    /// Changes the timeouts of only this replica, as a restart with other settings would.
+    pub(crate) fn set_own_timing(&mut self, id: u64, timing: Timing) {
+        self.inject(id, |injector| injector.input(Input::SetTiming(timing)));
+    }
+
+    pub(crate) fn replace_disk(&mut self, id: u64, disk: SimDisk) {
+        let host = self.hosts.get_mut(&id).expect("replica should exist");
+        host.disk = disk;
+        host.durable.forget();
+    }
+
+    pub(crate) fn repair_later(&mut self, id: u64) {
+        self.repair_within(id, 50 * MILLI, 3 * SECOND);
+    }
+
+    pub(crate) fn repair_within(&mut self, id: u64, least: u64, most: u64) {
+        let after = self.random.between(least, most);
+        self.at(after, SimEvent::Repair(id));
+    }
+
+    pub(crate) fn repair(&mut self, id: u64) {
+        self.network.reconnect(id);
+        if let Some(host) = self.hosts.get_mut(&id) {
+            if std::mem::take(&mut host.is_slow) {
+                host.was_slow_in = Some(host.start);
+            }
+            host.is_far = false;
+            host.disk.set_room(None);
+            host.disk.fail_reads(None);
+            self.delay_reads(id, false);
+            self.note_failed_reads(id, "read error while running");
+            self.resume(id);
+            self.schedule(id);
+        }
+    }
+
+    /// Resumes a stalled replica. Deferred events run in random order, because in production they
+    /// are handled by different threads.
+    fn resume(&mut self, id: u64) {
+        let Some(host) = self.hosts.get_mut(&id) else {
+            return;
+        };
+        let stall = mem::take(&mut host.stall);
+        if stall.is_paused {
+            self.checks.resumed(id, self.now);
+        }
+        for due in stall.into_deferred() {
+            let after = self.random.below(2 * MILLI);
+            self.at(after, due);
+        }
+    }
+
+    pub(crate) fn repair_all(&mut self) {
+        self.log_event("all faults are repaired".into());
+        (self.environment, self.faults.strand_until) = (self.environment.calm(), 0);
+        // Cancel scheduled repairs, because they would prematurely end the faults that later
+        // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
+        // repair.
+        let is_off = |due: &SimEvent| {
+            let breaks = matches!(due, SimEvent::Strand(_) | SimEvent::CutOff(_));
+            breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
+        };
+        self.queue.cancel(is_off);
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
+        for id in ids {
+            self.repair(id);
+            // Cancel any pending disk failure. An idle replica rarely writes, so the failure might
+            // otherwise be triggered long after the fault phase has ended.
+            self.hosts[&id].disk.cancel_failure();
+            self.at(MILLI, SimEvent::Start(id));
+        }
+    }
+}

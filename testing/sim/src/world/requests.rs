@@ -1,0 +1,156 @@
+//! Sends the requests of the clients and the operator to replicas.
+
+use std::time::Duration;
+
+use littleraft::internal::member_change;
+use littleraft::membership::ReplicaId;
+use littleraft_core::{Change, Member};
+
+use super::World;
+use crate::clients::calls::Call;
+use crate::clients::{Operation, QUERY};
+use crate::host::process::each;
+use crate::host::running::Running;
+use crate::network::address;
+use crate::operator::PendingChange;
+use crate::state_machine::Simulated;
+use crate::state_machine::ledger::Incarnation;
+use crate::state_machine::probe::{FOREIGN_TAG, tagged};
+
+impl<M: Simulated> World<'_, M> {
+    /// Captures the current state of a replica, or returns `None` if it does not serve clients.
+    pub(crate) fn call(&self, id: u64) -> Option<Call> {
+        let host = self.hosts.get(&id)?;
+        let running = host.running.as_ref();
+        if !self.serves_clients(id) || host.setup.is_witness {
+            return None;
+        }
+        let is_slow = host.is_slow || host.was_slow_in == Some(host.start);
+        let has_backlog = |running: &Running<M>| {
+            running.raft().applied() < running.raft().last().index
+                || running.leader_tasks.is_some()
+                || self.clients.has_proposals_at(id)
+        };
+        Some(Call {
+            incarnation: Incarnation {
+                id,
+                start: host.start,
+            },
+            at: host.clock.shows(self.now),
+            timeout: host.setup.config.timeout,
+            installs: running.map_or(0, |running| running.installs),
+            term: running.map_or(0, |running| running.raft().term()),
+            only_in: None,
+            is_lagging: running.is_none_or(|running| is_slow && has_backlog(running)),
+        })
+    }
+
+    /// Sends a random client request to this replica, if it is running.
+    pub(crate) fn send_request_to(&mut self, id: u64) {
+        if let Some(call) = self.call(id) {
+            self.with_replica(id, |world, replica| {
+                world.clients.send_request(
+                    replica,
+                    &mut world.random,
+                    call,
+                    world.application.workload,
+                )
+            });
+        } else if self.serves_clients(id) && self.random.chance(100) {
+            // A witness serves only leader queries.
+            let query = self.with_process(
+                id,
+                |process| each!(&process.replica, replica => replica.query_leader(QUERY)),
+            );
+            let query = query.map(|query| Operation::Query(self.clients.committed, query));
+            self.clients.open.extend(query);
+        }
+    }
+
+    pub(crate) fn request_read(&mut self, id: u64) {
+        self.with_replica(id, |world, replica| world.clients.read_newest(replica));
+    }
+
+    pub(crate) fn request_command(&mut self, id: u64) {
+        if let Some(call) = self.call(id) {
+            self.give_command(call);
+        }
+    }
+
+    pub(crate) fn give_command(&mut self, call: Call) {
+        self.with_replica(call.incarnation.id, |world, replica| {
+            world.clients.request_command(
+                replica,
+                &mut world.random,
+                call,
+                world.application.workload,
+            )
+        });
+    }
+
+    /// Proposes a command that the ledger does not record.
+    pub(crate) fn propose_foreign(&mut self, id: u64) {
+        let command = tagged(FOREIGN_TAG, &(self.application.workload)(&mut self.random));
+        self.with_replica(id, |_, replica| drop(replica.propose(command)));
+    }
+
+    pub(crate) fn propose_change(
+        &mut self,
+        by: u64,
+        changes: Vec<Change>,
+        if_version: Option<u64>,
+    ) {
+        let replaces = changes
+            .iter()
+            .any(|change| matches!(change, Change::Add(new) if new.replaces.is_some()));
+        let mut change = member_change(changes).timeout(Duration::from_secs(5));
+        if let Some(version) = if_version {
+            change = change.if_version(version);
+        }
+        if self.random.chance(300) {
+            change = change.no_wait_for_promotion();
+        }
+        let pending = self.with_process(
+            by,
+            |process| each!(&process.replica, replica => replica.change_members(change)),
+        );
+        self.operator
+            .changes
+            .extend(pending.map(|pending| PendingChange {
+                if_version,
+                replaces,
+                pending,
+            }));
+    }
+
+    /// Returns the change that adds this replica as a voter.
+    pub(crate) fn joining(&self, id: u64) -> Change {
+        Change::Add(Member {
+            witness: self.hosts[&id].setup.is_witness,
+            ..Member::voter(id, address(id))
+        })
+    }
+
+    /// Requests a leadership transfer on this replica, possibly to an ineligible target.
+    pub(crate) fn transfer_leadership(&mut self, id: u64) {
+        // A leader that has been deposed may learn of its successor before it handles the request.
+        let latest = self.leaders.values().next_back();
+        let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
+        let mut others: Vec<u64> = self.members();
+        others.retain(|other| *other != id);
+        let is_named = !others.is_empty() && self.random.chance(500);
+        let to = is_named.then(|| ReplicaId(self.random.pick(&others)));
+        self.request_transfer(id, to, leader);
+    }
+
+    /// Requests a transfer, which must not report `former` as the successor.
+    pub(crate) fn request_transfer(&mut self, id: u64, to: Option<ReplicaId>, former: Option<u64>) {
+        let pending = self.with_process(
+            id,
+            |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
+        );
+        self.operator
+            .transfers
+            .extend(pending.map(|pending| (former, pending)));
+    }
+}

@@ -1,0 +1,166 @@
+//! Checks why replicas stop, and restarts them as a supervisor or an operator would.
+
+use std::panic::resume_unwind;
+
+use littleraft::error::{StartError, StopReason};
+use littleraft::internal::Corruption;
+
+use super::World;
+use crate::clock::MILLI;
+use crate::events::SimEvent;
+use crate::host::process::{Phase, each};
+use crate::state_machine::Simulated;
+
+impl<M: Simulated> World<'_, M> {
+    /// Requests a graceful shutdown.
+    pub(crate) fn request_stop(&mut self, id: u64) {
+        self.with_process(id, |process| {
+            process.is_stop_requested = true;
+            drop(each!(&process.replica, replica => replica.stop()));
+        });
+    }
+
+    /// Handles a member that has stopped, although its workers may still be running.
+    pub(super) fn stopping(&mut self, id: u64, reason: &StopReason) {
+        propagate_panic(reason);
+        self.process(id).log_reads.stop();
+        self.check_old_data(id);
+        match reason {
+            StopReason::Requested if self.process(id).is_stop_requested => {}
+            StopReason::Removed if self.faults.got_forged_removal.remove(&id) => {
+                self.reach("replica stopped by a forged removal notice");
+                self.kill(id);
+            }
+            StopReason::Removed
+            | StopReason::Replaced
+            | StopReason::ClusterConflict { .. }
+            | StopReason::ClusterLostEntries { .. } => self.stopped_by_peer(id, reason),
+            _ => self.failed(id, reason),
+        }
+        self.host(id).running = None;
+    }
+
+    /// Handles a replica that has stopped permanently.
+    pub(super) fn ended(&mut self, id: u64, error: &StartError) {
+        if let StartError::Stopped(reason) = error {
+            propagate_panic(reason);
+        }
+        let is_repairing = self.hosts[&id].repair.is_some();
+        let process = self.process(id);
+        let (was_member, is_requested) =
+            (process.phase == Phase::Member, process.is_stop_requested);
+        self.host(id).halt();
+        match error {
+            _ if self.hosts[&id].disk.has_failed_operation() => {
+                self.stop_after_disk_failure(id, &error.to_string())
+            }
+            StartError::Stopped(_) if is_requested => {
+                self.reach("graceful shutdown completed");
+                self.log_event(format!("{id} has shut down"));
+                self.hosts[&id].disk.survive_kill();
+                self.down(id);
+            }
+            // The reason has already been checked.
+            StartError::Stopped(_) if was_member => return,
+            StartError::NotAccepted { .. } => return self.failed_to_start(id, error),
+            _ if is_repairing => return self.abandon_repair(id, error),
+            _ => return self.failed_to_start(id, error),
+        }
+        // The shutdown may have outlasted the restart at the end of the fault phase.
+        if !self.faults.are_active {
+            self.at(MILLI, SimEvent::Start(id));
+        }
+    }
+
+    fn stopped_by_peer(&mut self, id: u64, reason: &StopReason) {
+        if matches!(reason, StopReason::Removed | StopReason::Replaced) {
+            self.check_removal(id);
+        }
+        let host = self.host(id);
+        (host.running, host.last_error) = (None, reason.to_string());
+        self.log_event(format!("{id} stops: {reason}"));
+        match reason {
+            _ if self.disks.is_some() => self.check_stop(id, reason),
+            StopReason::Removed => {
+                self.host(id).is_gone = true;
+                self.reach("replica removed");
+            }
+            // A delayed claim has displaced it while it was a silent replacement.
+            StopReason::Replaced => {
+                self.log_event(format!("the operator wipes {id}"));
+                self.wipe_volume(id);
+            }
+            _ => self.violate(
+                "no unexpected stops",
+                format!("replica {id} stopped: {reason}"),
+            ),
+        }
+    }
+
+    /// Checks that the cluster has removed the data directory of a replica that stops as removed.
+    fn check_removal(&self, id: u64) {
+        let running = self.hosts[&id].running.as_ref();
+        let config = running.expect("replica should be running").raft().config();
+        if config.cluster == self.cluster && !self.checks.has_removed(config.id) {
+            let text = format!("replica {id} stopped as removed, but no such change is committed");
+            self.violate("no unexpected stops", text);
+        }
+    }
+
+    /// Handles a member that stopped with an error.
+    fn failed(&mut self, id: u64, reason: &StopReason) {
+        let is_repairable = Corruption::of(reason).is_some();
+        if self.hosts[&id].disk.has_failed_operation() && !is_repairable {
+            // It is restarted once its workers have finished.
+            return self.note_fault();
+        }
+        if self.disks.is_some() && matches!(reason, StopReason::Diverged { .. }) {
+            self.note_divergence(id);
+        }
+        self.handle_error(id, &reason.to_string(), is_repairable);
+    }
+
+    /// Handles an error, which is a violation unless a disk failure or corruption has caused it.
+    pub(super) fn handle_error(&mut self, id: u64, error: &str, is_repairable: bool) {
+        if self.hosts[&id].disk.has_failed_operation() {
+            self.stop_after_disk_failure(id, error);
+        } else if self.is_corrupted(id) {
+            self.found_corruption(id, error, is_repairable);
+        } else {
+            self.violate(
+                "no unexpected stops",
+                format!("replica {id} stopped: {error}"),
+            );
+        }
+    }
+
+    /// Stops a replica after a disk failure. Unless the power failed, all written data remains in
+    /// the page cache.
+    pub(super) fn stop_after_disk_failure(&mut self, id: u64, error: &str) {
+        self.reach("replica stopped by a disk failure");
+        self.log_event(format!("{id} stops: {error}"));
+        self.down(id);
+        self.note_fault();
+        let disk = &self.hosts[&id].disk;
+        if disk.has_lost_power() {
+            disk.cut_power(&mut self.random);
+        } else {
+            disk.survive_kill();
+        }
+    }
+
+    /// Ends the process of a host, and restarts it later.
+    pub(crate) fn down(&mut self, id: u64) {
+        self.host(id).halt();
+        let (environment, random) = (self.environment, &mut self.random);
+        let after = environment.some(random, MILLI, environment.down_max);
+        self.at(after, SimEvent::Start(id));
+    }
+}
+
+/// Fails the run if the replica has caught a panic, which no fault justifies.
+fn propagate_panic(reason: &StopReason) {
+    if matches!(reason, StopReason::Panic(_) | StopReason::Command { .. }) {
+        resume_unwind(Box::new(reason.to_string()));
+    }
+}
