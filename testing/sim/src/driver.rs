@@ -7,16 +7,16 @@ use crate::actors::operator::{poll_changes, poll_transfers, supervise};
 use crate::actors::replacement::operate;
 use crate::clock::SECOND;
 use crate::events::SimEvent;
-use crate::injection::isolated_leader::{read_on, strand};
+use crate::injection::isolated_leader::{isolate_leader, request_until};
 use crate::injection::{interrupt, next_fault};
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
 /// The maximum number of scheduled events. Only a message storm exceeds it.
-const DUE_MAX: usize = 50_000;
+const EVENTS_MAX: usize = 50_000;
 
-pub(crate) fn pass(world: &mut World<'_, impl Simulated>, nanos: u64) -> Result<(), Violation> {
+pub(crate) fn run_for(world: &mut World<'_, impl Simulated>, nanos: u64) -> Result<(), Violation> {
     let end = world.now + nanos;
     while world.now < end {
         step(world)?;
@@ -25,25 +25,26 @@ pub(crate) fn pass(world: &mut World<'_, impl Simulated>, nanos: u64) -> Result<
 }
 
 /// Runs until the condition holds. Returns `false` if it does not hold within ten seconds.
-pub(crate) fn step_until<M: Simulated>(
+pub(crate) fn run_until<M: Simulated>(
     world: &mut World<'_, M>,
-    is_so: impl Fn(&World<'_, M>) -> bool,
+    condition: impl Fn(&World<'_, M>) -> bool,
 ) -> Result<bool, Violation> {
     let end = world.now + 10 * SECOND;
-    while world.now < end && !is_so(world) {
+    while world.now < end && !condition(world) {
         step(world)?;
     }
-    Ok(is_so(world))
+    Ok(condition(world))
 }
 
+/// Advances the time to the next event, and handles it.
 pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    if world.queue.iter().len() > DUE_MAX {
+    if world.queue.iter().len() > EVENTS_MAX {
         world.violate(
             "no message storms",
-            format!("more than {DUE_MAX} events are scheduled"),
+            format!("more than {EVENTS_MAX} events are scheduled"),
         );
     }
-    let (time, due) = world
+    let (time, event) = world
         .queue
         .pop()
         .expect("event queue should never be empty");
@@ -51,11 +52,16 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
     world.clients.history.now = time;
     world.ledger.open().now = time;
     world.clients.committed = world.checks.committed();
-    let Some(due) = unless_held_up(world, due) else {
+    let Some(event) = defer_if_stalled(world, event) else {
         return Ok(());
     };
-    note(world, &due);
-    match due {
+    log(world, &event);
+    dispatch(world, event);
+    check_results(world)
+}
+
+fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
+    match event {
         SimEvent::Run { id, start, .. } | SimEvent::Wake { id, start }
             if !world.hosts[&id].has_process(start) => {}
         SimEvent::Run { id, task, .. } => {
@@ -73,23 +79,27 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
             world.with_process(id, |process| process.inbox.crashed(&address));
         }
         SimEvent::Repeat(to, message) => world.repeat_after_restart(to, &message),
-        SimEvent::Query => send_request(world),
+        SimEvent::Request => send_request(world),
         SimEvent::Fault => next_fault(world),
         SimEvent::Interrupt(id) => interrupt(world, id),
         SimEvent::Start(id) => world.start(id),
-        SimEvent::Strand(id) => strand(world, id),
-        SimEvent::CutOff(id) => world.cut_off(id),
-        SimEvent::ReadOn { id, until } => read_on(world, id, until),
-        SimEvent::Rush(id) => world.send_request_to(id),
-        SimEvent::Repair(id) => world.repair(id),
+        SimEvent::IsolateLeader(id) => isolate_leader(world, id),
+        SimEvent::Isolate(id) => world.isolate(id),
+        SimEvent::RequestUntil { id, until } => request_until(world, id, until),
+        SimEvent::RequestTo(id) => world.send_request_to(id),
+        SimEvent::EndFaults(id) => world.end_faults(id),
         SimEvent::Operate => operate(world),
         SimEvent::Supervise => supervise(world),
         SimEvent::EndOfPause(id) => world.end_of_pause(id),
         SimEvent::RunLeaderTasks => run_leader_tasks(world),
-        SimEvent::TearChange(leader) => world.tear_change(leader),
-        SimEvent::EndOfTear { leader, committed } => world.end_of_tear(leader, committed),
+        SimEvent::PartitionDuringChange(leader) => world.partition_during_change(leader),
+        SimEvent::EndOfPartition { leader, committed } => world.end_of_partition(leader, committed),
     }
-    world.clients.look();
+}
+
+/// Checks the requests and repairs that the last event has completed.
+fn check_results(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    world.clients.poll();
     let mut reached = std::mem::take(&mut world.clients.reached);
     reached.append(&mut world.ledger.open().reached);
     for what in reached.into_iter().chain(world.checks.reached()) {
@@ -104,30 +114,30 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
 }
 
 /// Returns the event if it can run now, and defers it otherwise.
-fn unless_held_up(world: &mut World<'_, impl Simulated>, due: SimEvent) -> Option<SimEvent> {
-    let id = match &due {
+fn defer_if_stalled(world: &mut World<'_, impl Simulated>, event: SimEvent) -> Option<SimEvent> {
+    let id = match &event {
         SimEvent::Run { id, .. } | SimEvent::Wake { id, .. } => *id,
         SimEvent::Unreachable { id, .. } | SimEvent::Crashed { id, .. } => *id,
         SimEvent::Arrive(to, _) => *to,
-        _ => return Some(due),
+        _ => return Some(event),
     };
     match world.hosts.get_mut(&id) {
-        Some(host) => host.stall.admit(due),
-        None => Some(due),
+        Some(host) => host.stall.admit(event),
+        None => Some(event),
     }
 }
 
 /// Logs an event before it is processed. Events that are not handled here are logged by the
 /// code that processes them.
-fn note(world: &mut World<'_, impl Simulated>, due: &SimEvent) {
+fn log(world: &mut World<'_, impl Simulated>, event: &SimEvent) {
     let (now, journal) = (world.now, &mut world.journal);
-    match due {
+    match event {
         SimEvent::Run { id, task, .. } => {
             let kind = task.kind;
             journal.count(now, [*id, kind as u64, 0], format_args!("{id} {kind:?}"));
         }
         SimEvent::Wake { id, .. } => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
-        SimEvent::Repair(id) => journal.note(now, format_args!("{id} is repaired")),
+        SimEvent::EndFaults(id) => journal.note(now, format_args!("{id} is repaired")),
         _ => {}
     }
 }

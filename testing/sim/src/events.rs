@@ -8,59 +8,50 @@ use crate::executor::TaskId;
 
 /// A scheduled event.
 pub(crate) enum SimEvent {
-    Run {
-        id: u64,
-        start: u64,
-        task: TaskId,
-    },
-    Wake {
-        id: u64,
-        start: u64,
-    },
+    /// A task is polled, if the process that began in the incarnation `start` still exists.
+    Run { id: u64, start: u64, task: TaskId },
+    /// A timer of that process is due.
+    Wake { id: u64, start: u64 },
     /// A message arrives at a host, which may not be the intended one.
     Arrive(u64, Box<Message>),
     /// A host restarts, and immediately receives this message again.
     Repeat(u64, Box<Message>),
     /// A replica is notified that its messages to a peer may have been lost.
-    Unreachable {
-        id: u64,
-        address: String,
-    },
+    Unreachable { id: u64, address: String },
     /// A replica's transport reports that a peer has crashed.
-    Crashed {
-        id: u64,
-        address: String,
-    },
-    Query,
-    Fault,
-    /// A fault is injected into a replica that is receiving a snapshot.
-    Interrupt(u64),
+    Crashed { id: u64, address: String },
+    /// A host starts a process, unless it has one.
     Start(u64),
-    Strand(u64),
-    CutOff(u64),
+
+    /// A client sends a request to any replica.
+    Request,
+    /// A client that was waiting for this leader sends a request.
+    RequestTo(u64),
     /// Clients keep sending requests to this replica until the given time.
-    ReadOn {
-        id: u64,
-        until: u64,
-    },
-    /// A client that was waiting for a leader sends a request.
-    Rush(u64),
-    Repair(u64),
+    RequestUntil { id: u64, until: u64 },
+    /// Each leader runs its background tasks.
+    RunLeaderTasks,
+    /// The operator takes the next step in the replacement of a lost member.
     Operate,
     /// The operator checks for replicas that need help in order to join.
     Supervise,
+
+    /// A random fault is injected.
+    Fault,
+    /// A fault is injected into a replica that is receiving a snapshot.
+    Interrupt(u64),
+    /// A replica is partitioned from all others.
+    Isolate(u64),
+    /// A leader is about to be partitioned, while its clients keep sending requests.
+    IsolateLeader(u64),
     /// A leader that was paused during a read confirmation round resumes.
     EndOfPause(u64),
-    /// Each leader runs its background tasks.
-    RunLeaderTasks,
     /// The cluster is partitioned during this leader's membership change.
-    TearChange(u64),
-    /// The partition that was injected during a membership change ends. The fields hold the leader
-    /// and its commit index from the time at which the partition started.
-    EndOfTear {
-        leader: u64,
-        committed: u64,
-    },
+    PartitionDuringChange(u64),
+    /// That partition ends. `committed` is the leader's commit index at its start.
+    EndOfPartition { leader: u64, committed: u64 },
+    /// All faults of a host end.
+    EndFaults(u64),
 }
 
 /// Events in the order of their times, and then of their scheduling.

@@ -206,7 +206,7 @@ pub(crate) struct FaultState {
     /// Whether the run is in its fault phase.
     pub(crate) are_active: bool,
     /// Until this time, each new leader is partitioned soon after its election.
-    pub(crate) strand_until: u64,
+    pub(crate) isolate_leaders_until: u64,
     /// The latest joint membership version for which a partition was scheduled.
     pub(crate) endangered_change: u64,
     /// The replicas that received a forged removal notice.
@@ -219,7 +219,7 @@ impl FaultState {
         Self {
             allowed,
             are_active: true,
-            strand_until: 0,
+            isolate_leaders_until: 0,
             endangered_change: 0,
             got_forged_removal: BTreeSet::new(),
             data_loss: None,

@@ -44,7 +44,7 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
     if let Some(id) = world
         .joiners()
         .last()
-        .filter(|id| world.call(*id).is_some())
+        .filter(|id| world.submission(*id).is_some())
         && world.random.chance(100)
     {
         world.reach("request submitted to a joining replica");
@@ -55,7 +55,7 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
         .as_ref()
         .map_or(40 * MILLI, Disks::request_pause_max);
     let after = world.random.between(MILLI, pause_max);
-    world.at(after, SimEvent::Query);
+    world.enqueue(after, SimEvent::Request);
 }
 
 /// Reads the local state, and checks that the replica does not understate its staleness.
@@ -92,7 +92,7 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
     for (then, error) in std::mem::take(&mut world.clients.errors) {
         // Any error is acceptable if the replica has stopped since the command was submitted.
         let Some(now) = world
-            .call(then.incarnation.id)
+            .submission(then.incarnation.id)
             .filter(|now| now.incarnation == then.incarnation)
         else {
             continue;

@@ -15,7 +15,7 @@ const INTERVAL: u64 = 50 * MILLI;
 
 /// Proposes the due commands on each leader.
 pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
-    let Some(finder) = world.application.finder.clone() else {
+    let Some(leader_tasks) = world.application.leader_tasks.clone() else {
         return;
     };
     let running = world
@@ -31,12 +31,12 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
         let tasks = match known.filter(|tasks| tasks.term() == term) {
             Some(mut tasks) => {
                 tasks.poll(time);
-                propose_what_is_due(world, id, &mut tasks, time);
+                propose_due_commands(world, id, &mut tasks, time);
                 tasks
             }
             None => {
-                let finder = finder.clone();
-                let find = move |probe: &Probe<M>| finder(&probe.machine());
+                let leader_tasks = leader_tasks.clone();
+                let find = move |probe: &Probe<M>| leader_tasks(&probe.machine());
                 RunningTasks::new(
                     term,
                     world.with_replica(id, |_, replica| replica.read(find)),
@@ -45,10 +45,10 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
         };
         world.member(id).leader_tasks = Some(tasks);
     }
-    world.at(INTERVAL, SimEvent::RunLeaderTasks);
+    world.enqueue(INTERVAL, SimEvent::RunLeaderTasks);
 }
 
-fn propose_what_is_due<M: Simulated>(
+fn propose_due_commands<M: Simulated>(
     world: &mut World<'_, M>,
     id: u64,
     tasks: &mut RunningTasks<Probe<M>>,

@@ -8,11 +8,10 @@ use crate::bootstrap::Members;
 use crate::clock::MILLI;
 use crate::events::SimEvent;
 use crate::fault::DataLoss;
-use crate::operator::PendingChange;
+use crate::operator::{JOIN_PATIENCE, PendingChange};
 use crate::settings::setup::Mode;
 use crate::state_machine::Simulated;
 use crate::world::World;
-use crate::world::hosts::PATIENCE;
 
 /// The interval at which the operator checks the replicas.
 const INTERVAL: u64 = 250 * MILLI;
@@ -25,7 +24,7 @@ pub(crate) fn supervise(world: &mut World<'_, impl Simulated>) {
         let members = world.members();
         // Its only contact may have been removed.
         if world.now > restart_at && !members.is_empty() && world.hosts[&id].is_joining() {
-            world.operator.joins.insert(id, world.now + PATIENCE);
+            world.operator.joins.insert(id, world.now + JOIN_PATIENCE);
             world.host(id).setup.join_at = members;
             world.kill(id);
         }
@@ -42,7 +41,7 @@ pub(crate) fn supervise(world: &mut World<'_, impl Simulated>) {
             world.kill(id);
         }
     }
-    world.at(INTERVAL, SimEvent::Supervise);
+    world.enqueue(INTERVAL, SimEvent::Supervise);
 }
 
 /// Initializes any member until there is a cluster, because a restart forgets the members.
@@ -131,7 +130,7 @@ pub(crate) fn stop_unknown_peers(world: &mut World<'_, impl Simulated>) {
         }
     }
     for id in to_start {
-        world.at(MILLI, SimEvent::Start(id));
+        world.enqueue(MILLI, SimEvent::Start(id));
     }
 }
 

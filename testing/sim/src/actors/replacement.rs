@@ -38,10 +38,10 @@ pub(crate) fn operate(world: &mut World<'_, impl Simulated>) {
             world.faults.data_loss = Some(DataLoss::Replaced(new));
         }
         Some(DataLoss::Replaced(new)) if members.contains(&new) => poll_replacement(world, new),
-        Some(DataLoss::Replaced(new)) => change(world, new, vec![world.joining(new)]),
+        Some(DataLoss::Replaced(new)) => change(world, new, vec![world.addition_of(new)]),
     }
     let after = world.random.between(50 * MILLI, 300 * MILLI);
-    world.at(after, SimEvent::Operate);
+    world.enqueue(after, SimEvent::Operate);
 }
 
 fn poll_replacement(world: &mut World<'_, impl Simulated>, new: u64) {

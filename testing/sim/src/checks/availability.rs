@@ -25,10 +25,11 @@ impl Checks {
 
     fn has_successor(&self, members: &Membership, is_well: impl Fn(MemberId) -> bool) -> bool {
         let last = self.committed.newest();
-        let well = || self.replicas.values().filter(|replica| is_well(replica.id));
-        let mut could_lead = well().filter(|replica| members.may_lead(replica.id));
+        let healthy = || self.replicas.values().filter(|replica| is_well(replica.id));
+        let mut could_lead = healthy().filter(|replica| members.may_lead(replica.id));
         could_lead.any(|replica| {
-            replica.durable.look().holds(last) || well().any(|other| other.supplies(replica, last))
+            replica.durable.log().holds(last)
+                || healthy().any(|other| other.supplies(replica, last))
         })
     }
 
@@ -37,11 +38,12 @@ impl Checks {
     pub(crate) fn memberships(&self) -> Vec<Membership> {
         let committed = self.changes.newest();
         let logs = self.replicas.values().flat_map(|replica| {
-            let durable = replica.durable.look().membership().clone();
+            let durable = replica.durable.log().membership().clone();
             [durable, replica.logical.membership().clone()]
         });
-        let newer =
-            logs.filter(|it| it.version > committed.version && it.cluster == committed.cluster);
+        let newer = logs.filter(|other| {
+            other.version > committed.version && other.cluster == committed.cluster
+        });
         let all = newer.chain([committed.clone()]);
         all.flat_map(promoted).collect()
     }
@@ -50,8 +52,8 @@ impl Checks {
 impl ReplicaModel {
     /// Returns whether this witness has all the entries up to `last` that `other` is missing.
     fn supplies(&self, other: &Self, last: LogId) -> bool {
-        let begins = self.durable.look().base.position;
-        self.is_witness && self.durable.look().holds(last) && other.durable.look().holds(begins)
+        let begins = self.durable.log().base.position;
+        self.is_witness && self.durable.log().holds(last) && other.durable.log().holds(begins)
     }
 }
 

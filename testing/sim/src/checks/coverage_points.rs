@@ -115,7 +115,7 @@ impl CoveragePoints {
         let (Some(write), log) = (step.write, &known.logical) else {
             return;
         };
-        let durable = known.durable.look().last();
+        let durable = known.durable.log().last();
         let is_flushing = durable != log.last();
         let changes_term = write.hard_state.term > log.hard.term;
         self.add(is_flushing && changes_term, "term change during sync");

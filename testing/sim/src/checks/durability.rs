@@ -37,7 +37,7 @@ impl Checks {
     /// algorithm can prevent such a loss.
     pub(super) fn has_stored(&self, id: MemberId, position: LogId) -> bool {
         match self.model(id) {
-            Some(replica) => replica.is_lost || replica.durable.look().holds(position),
+            Some(replica) => replica.is_lost || replica.durable.log().holds(position),
             None => self.former.get(&id).is_some_and(|log| log.holds(position)),
         }
     }
@@ -45,12 +45,12 @@ impl Checks {
     /// Returns whether a majority would vote for this replica, based on the durable logs (Raft
     /// §5.4.1).
     fn is_electable(&self, candidate: &ReplicaModel) -> bool {
-        let log = candidate.durable.look();
+        let log = candidate.durable.log();
         let (members, last) = (log.membership().clone(), log.last());
         drop(log);
         let grants = |id| {
             let voter = self.model(id);
-            voter.is_some_and(|replica| !replica.is_lost && last >= replica.durable.look().last())
+            voter.is_some_and(|replica| !replica.is_lost && last >= replica.durable.log().last())
         };
         is_voter(&members, candidate.id) && has_quorum(&members, grants)
     }

@@ -166,7 +166,7 @@ pub(crate) struct Durable {
 
 impl Durable {
     /// Returns the durable log.
-    pub(crate) fn look(&self) -> MutexGuard<'_, LogImage> {
+    pub(crate) fn log(&self) -> MutexGuard<'_, LogImage> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -176,7 +176,7 @@ impl Durable {
 
     /// Compares the log that the replica has opened with the expected one, and adopts it.
     pub(crate) fn opened(&self, restored: &Restored) {
-        let mut log = self.look();
+        let mut log = self.log();
         self.kept().compare(&log, restored);
         *log = LogImage::restored(restored);
     }
@@ -189,7 +189,7 @@ impl Durable {
     /// Records a successful append, which must be durable.
     pub(crate) fn appended(&self, writes: &[&Write]) {
         self.kept().end();
-        let mut log = self.look();
+        let mut log = self.log();
         writes.iter().for_each(|write| log.take(write));
     }
 
@@ -211,7 +211,7 @@ impl Durable {
     /// Compares the data that the replica found at startup with the data that it had stored, and
     /// returns the first difference, if any.
     pub(crate) fn take_difference(&self) -> Option<String> {
-        let log = self.look();
+        let log = self.log();
         self.kept().take_difference(&log)
     }
 }

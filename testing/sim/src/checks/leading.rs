@@ -100,7 +100,9 @@ impl Leading {
             leadership.peers.clear();
         }
         leadership.know(step.now, step.raft.membership());
-        step.sends.iter().for_each(|it| leadership.sent(it));
+        step.sends
+            .iter()
+            .for_each(|message| leadership.sent(message));
         leadership.commits_at_once(step)?;
         leadership.has_contact(step, known)
     }

@@ -106,7 +106,7 @@ impl Checks {
 
     /// Records that a replica has started from the log on its disk.
     pub(crate) fn started(&mut self, raft: &Raft, incarnation: u64, durable: &Durable) {
-        let (id, log) = (raft.config().id, durable.look().clone());
+        let (id, log) = (raft.config().id, durable.log().clone());
         if self.replicas.is_empty() {
             self.committed.begin_with(log.last());
         }
@@ -222,7 +222,7 @@ impl Checks {
         }
         let is_new = std::mem::take(&mut known.is_new);
         let known = &self.replicas[&step.id];
-        persistence::check(step.sends, &known.durable.look())?;
+        persistence::check(step.sends, &known.durable.log())?;
         self.election.voted(step.sends);
         if self.election.is_new_leader(step, known)? {
             self.committed.leader_is_complete(step)?;
@@ -254,7 +254,7 @@ impl Checks {
         let Some(known) = self.replicas.get(&id) else {
             return Ok(());
         };
-        let disk = known.durable.look();
+        let disk = known.durable.log();
         // Skip the check if the term on disk has advanced, because entries from the leader of the
         // later term may have overwritten the acknowledged entries in the same sync.
         if sends.iter().all(|reply| reply.term < disk.hard.term) {

@@ -32,7 +32,7 @@ impl Checks {
         };
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
-        let needed = all.map(|replica| enough(replica.durable.look().membership()));
+        let needed = all.map(|replica| enough(replica.durable.log().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
         ensure(holders >= needed, "witness retention", || {
             let id = step.id;

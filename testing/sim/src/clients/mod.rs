@@ -1,8 +1,8 @@
 //! Simulated clients, which send requests to replicas and verify the responses.
 
-pub(crate) mod calls;
 mod history;
 pub(crate) mod reads;
+pub(crate) mod submission;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,9 +14,9 @@ use littleraft::request::{Committed, ProposeOptions, RequestId, Session};
 use littleraft::{Pending, Replica};
 use littleraft_core::Codec;
 
-use self::calls::{Call, check_order};
 use self::history::History;
 use self::reads::Read;
+use self::submission::{Submission, check_order};
 use crate::random::Random;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -55,10 +55,10 @@ pub(crate) enum Operation<M: RawStateMachine> {
     },
     RequestId {
         request: SessionRequest,
-        call: Call,
+        submission: Submission,
         pending: Pending<Committed<M::Response>, ProposeError>,
     },
-    Register(Call, Pending<Session, ProposeError>),
+    Register(Submission, Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
     Newest {
         called: u64,
@@ -83,9 +83,9 @@ pub(crate) struct Clients<M: RawStateMachine> {
     /// Commands that were reported as not applied.
     never: Vec<u64>,
     /// The commands without a session, by tag.
-    calls: BTreeMap<u64, Call>,
+    submissions: BTreeMap<u64, Submission>,
     /// Failed requests whose errors have not been checked yet.
-    pub(crate) errors: Vec<(Call, ProposeError)>,
+    pub(crate) errors: Vec<(Submission, ProposeError)>,
     session: Option<Session>,
     /// The cluster's session limit.
     pub(crate) max_sessions: usize,
@@ -125,7 +125,7 @@ impl<M: Simulated> Clients<M> {
             answered: 0,
             committed: 0,
             never: Vec::new(),
-            calls: BTreeMap::new(),
+            submissions: BTreeMap::new(),
             errors: Vec::new(),
             session: None,
             max_sessions,
@@ -137,12 +137,12 @@ impl<M: Simulated> Clients<M> {
         }
     }
 
-    /// Sends a random request to the replica described by `call`.
+    /// Sends a random request to the replica described by `submission`.
     pub(crate) fn send_request(
         &mut self,
         replica: &Replica<Probe<M>>,
         random: &mut Random,
-        call: Call,
+        submission: Submission,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
@@ -152,12 +152,19 @@ impl<M: Simulated> Clients<M> {
                 Operation::Query(self.committed, replica.query_leader(QUERY))
             }
             0..=1 => self.read_by_token(replica, random),
-            3..=6 if has_sessions => self.request_id(replica, random, call, workload),
+            3..=6 if has_sessions => self.request_id(replica, random, submission, workload),
             _ => {
-                let impatient = call.with_timeout(Duration::from_millis(random.between(1, 500)));
-                let call = if random.chance(200) { impatient } else { call };
-                let term = random.chance(300).then(|| call.term + random.below(2));
-                self.command(replica, random, call, term, workload)
+                let impatient =
+                    submission.with_timeout(Duration::from_millis(random.between(1, 500)));
+                let submission = if random.chance(200) {
+                    impatient
+                } else {
+                    submission
+                };
+                let term = random
+                    .chance(300)
+                    .then(|| submission.term + random.below(2));
+                self.command(replica, random, submission, term, workload)
             }
         };
         self.open.push(operation);
@@ -178,9 +185,9 @@ impl<M: Simulated> Clients<M> {
     /// Returns whether a proposal may be pending on this replica.
     pub(crate) fn has_proposals_at(&self, id: u64) -> bool {
         self.open.iter().any(|operation| match operation {
-            Operation::Command { tag, .. } => self.calls[tag].incarnation.id == id,
-            Operation::RequestId { call, .. } | Operation::Register(call, _) => {
-                call.incarnation.id == id
+            Operation::Command { tag, .. } => self.submissions[tag].incarnation.id == id,
+            Operation::RequestId { submission, .. } | Operation::Register(submission, _) => {
+                submission.incarnation.id == id
             }
             _ => false,
         })
@@ -211,10 +218,10 @@ impl<M: Simulated> Clients<M> {
         &mut self,
         replica: &Replica<Probe<M>>,
         random: &mut Random,
-        call: Call,
+        submission: Submission,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) {
-        let operation = self.command(replica, random, call, None, workload);
+        let operation = self.command(replica, random, submission, None, workload);
         self.open.push(operation);
     }
 
@@ -222,15 +229,15 @@ impl<M: Simulated> Clients<M> {
         &mut self,
         replica: &Replica<Probe<M>>,
         random: &mut Random,
-        call: Call,
+        submission: Submission,
         term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Operation<M> {
         let tag = self.tag();
-        let mut options = ProposeOptions::new().timeout(call.timeout);
+        let mut options = ProposeOptions::new().timeout(submission.timeout);
         options.term = term;
         let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
-        self.calls.insert(tag, call.only_in(term));
+        self.submissions.insert(tag, submission.only_in(term));
         Operation::Command { tag, term, pending }
     }
 
@@ -239,13 +246,13 @@ impl<M: Simulated> Clients<M> {
         &mut self,
         replica: &Replica<Probe<M>>,
         random: &mut Random,
-        call: Call,
+        submission: Submission,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Operation<M> {
         let is_over = random.chance(30);
         let session = self.session.as_mut().filter(|_| !is_over);
         let Some(session) = session else {
-            return Operation::Register(call, replica.register_session());
+            return Operation::Register(submission, replica.register_session());
         };
         let recent = self
             .acknowledged
@@ -269,13 +276,13 @@ impl<M: Simulated> Clients<M> {
         let pending = replica.propose_with(request.command.clone(), options);
         Operation::RequestId {
             request,
-            call,
+            submission,
             pending,
         }
     }
 
     /// Checks all completed operations.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn poll(&mut self) {
         let mut at = 0;
         while at < self.open.len() {
             if self.open[at].is_ready() {
@@ -298,9 +305,9 @@ impl<M: Simulated> Clients<M> {
             },
             Operation::RequestId {
                 request,
-                call,
+                submission,
                 pending,
-            } => self.attempt_ended(request, call, pending.wait()),
+            } => self.attempt_ended(request, submission, pending.wait()),
             Operation::Register(_, pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
             }
@@ -350,7 +357,7 @@ impl<M: Simulated> Clients<M> {
     fn attempt_ended(
         &mut self,
         request: SessionRequest,
-        call: Call,
+        submission: Submission,
         result: Result<Committed<M::Response>, ProposeError>,
     ) {
         let is_duplicate = self.acknowledged.contains_key(&request.tag);
@@ -375,11 +382,14 @@ impl<M: Simulated> Clients<M> {
                 self.session.take_if(|known| known.id() == session);
             }
             Err(error @ (ProposeError::Unknown(_) | ProposeError::Unavailable(_))) => {
-                self.errors.push((call, error));
+                self.errors.push((submission, error));
                 self.again.push(request);
             }
             Err(error) => {
-                let text = format!("{} returned \"{error}\" without a cause", call.incarnation);
+                let text = format!(
+                    "{} returned \"{error}\" without a cause",
+                    submission.incarnation
+                );
                 self.violate("sessions", text);
             }
         }
@@ -417,7 +427,7 @@ impl<M: Simulated> Clients<M> {
         let Some((at, _)) = ledger.find(tag) else {
             return;
         };
-        if at.term > self.calls[&tag].term {
+        if at.term > self.submissions[&tag].term {
             self.reached
                 .push("command applied in a later term than it was submitted");
         }
@@ -436,7 +446,8 @@ impl<M: Simulated> Clients<M> {
         if let ProposeError::TermMismatch { .. } = error {
             self.reached.push("conditional command rejected");
         }
-        self.errors.push((self.calls[&tags[0]], error.clone()));
+        self.errors
+            .push((self.submissions[&tags[0]], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
             self.counts.busy += u64::from(error == Unavailable::Busy.into());
@@ -472,7 +483,7 @@ impl<M: Simulated> Clients<M> {
             );
             ledger.violate("outcome", text);
         }
-        check_order(&self.calls, &mut ledger);
+        check_order(&self.submissions, &mut ledger);
         if let Err(Violation { invariant, what }) = self.history.check(&ledger) {
             ledger.violate(invariant, what);
         }

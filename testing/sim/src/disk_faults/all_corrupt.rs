@@ -8,7 +8,7 @@ use super::layout::await_voters;
 use super::volume::stop_host;
 use crate::clock::SECOND;
 use crate::disk::{MANIFEST, SimDisk};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -21,9 +21,9 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
         let (disk, volume) = (world.hosts[&id].disk.clone(), world.volume(id).clone());
         saved.push((id, volume, disk.detach(&[MANIFEST]), finished_files(&disk)));
         world.volume(id).is_corrupt = true;
-        world.down(id);
+        world.restart_later(id);
     }
-    pass(world, 4 * SECOND)?;
+    run_for(world, 4 * SECOND)?;
     for (id, volume, manifest, contents) in saved {
         let is_kept = finished_files(&world.hosts[&id].disk) == contents;
         world.ensure(is_kept, "corruption erases nothing", || {
@@ -32,7 +32,7 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
         stop_host(world, id);
         world.hosts[&id].disk.attach(&manifest);
         *world.volume(id) = volume;
-        world.down(id);
+        world.restart_later(id);
     }
     world.reach("all members corrupt, and nothing erased");
     await_voters(world, world.hosts.len())

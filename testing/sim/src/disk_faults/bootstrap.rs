@@ -9,7 +9,7 @@ use super::faults::{DiskFault, apply_disk_fault};
 use super::volume::{stop_host, wipe_host};
 use crate::bootstrap::InitialState;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::{pass, step, step_until};
+use crate::driver::{run_for, run_until, step};
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::report::Violation;
@@ -41,8 +41,8 @@ pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result
 
 /// Kills all members while a reply to the founder is in flight, and restarts the founder first.
 fn restart_founder(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let is_reply = |due: &SimEvent| matches!(due, SimEvent::Arrive(1, message) if matches!(message.body, Body::JoinReply(_)));
-    if step_until(world, |world| world.queue.iter().any(is_reply))? {
+    let is_reply = |event: &SimEvent| matches!(event, SimEvent::Arrive(1, message) if matches!(message.body, Body::JoinReply(_)));
+    if run_until(world, |world| world.queue.iter().any(is_reply))? {
         world.reach("founder restarted before a reply arrived");
         (1..=world.hosts.len() as u64).for_each(|id| world.kill(id));
         world.start(1);
@@ -53,9 +53,9 @@ fn restart_founder(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
 /// Runs until shortly after one of the milestones of the bootstrap.
 fn run_to_any_step(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     match world.random.below(4) {
-        0 => step_until(world, |world| world.joiners().next().is_some())?,
-        1 | 2 => step_until(world, |world| world.running().next().is_some())?,
-        _ => step_until(world, |world| world.cluster != 0)?,
+        0 => run_until(world, |world| world.joiners().next().is_some())?,
+        1 | 2 => run_until(world, |world| world.running().next().is_some())?,
+        _ => run_until(world, |world| world.cluster != 0)?,
     };
     let most = world.random.pick(&[1, 10, 100]);
     (0..world.random.below(most)).try_for_each(|_| step(world))
@@ -93,7 +93,7 @@ fn inject_bootstrap_fault(world: &mut World<'_, impl Simulated>) -> Option<DiskF
 fn await_first_commit(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
     let deadline = world.now + 20 * SECOND;
     while world.cluster == 0 && world.now < deadline {
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     Ok(world.cluster != 0)
 }
@@ -128,7 +128,7 @@ fn bootstrap_again(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
     }
     world
         .queue
-        .cancel(|due| matches!(due, SimEvent::Arrive(..)));
+        .cancel(|event| matches!(event, SimEvent::Arrive(..)));
     world.bootstrap.wiped.clear();
     world.start_initial_members();
     let has_committed = await_first_commit(world)?;

@@ -3,7 +3,7 @@
 
 use super::volume::{stop_host, wipe_host};
 use crate::clock::SECOND;
-use crate::driver::{pass, step_until};
+use crate::driver::{run_for, run_until};
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -14,12 +14,12 @@ pub(super) fn run_duplicate_episode(
 ) -> Result<(), Violation> {
     stop_host(world, 1);
     wipe_host(world, 1);
-    world.break_down(1, Fault::Isolated);
+    world.inject_lasting_fault(1, Fault::Isolated);
     world.drop_partitioned_messages();
     world.start(1);
-    let is_formed = step_until(world, |world| world.claims_leadership(1))?;
+    let is_formed = run_until(world, |world| world.claims_leadership(1))?;
     world.network.cut.clear();
-    pass(world, 5 * SECOND)?;
+    run_for(world, 5 * SECOND)?;
     // The settings of a restored cluster include its backup, so they never match.
     if is_formed && world.leader().is_some() && !world.bootstrap.is_restored() {
         world.ensure(world.hosts[&1].running.is_none(), "duplicates stop", || {

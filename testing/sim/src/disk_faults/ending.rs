@@ -9,11 +9,10 @@ use super::divergence::end_undetected_divergence;
 use super::volume::{return_volumes, stop_host, wipe_host};
 use crate::clock::{MILLI, SECOND};
 use crate::disk::LOG_DIR;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::report::Violation;
 use crate::scenarios::commits::commit_again;
-use crate::scenarios::leader_tasks::finish_leader_tasks;
-use crate::scenarios::settle::{check_digests, settle};
+use crate::scenarios::settle::check_final_state;
 use crate::settings::setup::Mode;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -33,17 +32,12 @@ pub(super) fn check_outcome(world: &mut World<'_, impl Simulated>) -> Result<(),
         }
     }
     world.faults.are_active = false;
-    world.repair_all();
-    pass(world, 3 * SECOND)?;
+    world.end_all_faults();
+    run_for(world, 3 * SECOND)?;
     if await_repairs(world)? {
         world.reach("all members repaired");
         commit_again(world, &world.members(), "all members were repaired")?;
-        settle(world)?;
-        finish_leader_tasks(world)?;
-        settle(world)?;
-        let applied = world.members_running().map(|running| running.applied());
-        world.clients.check(applied.min().unwrap_or(0));
-        check_digests(world);
+        check_final_state(world)?;
     } else {
         world.reach("quorum of disks lost");
         world.clients.check(u64::MAX);
@@ -68,7 +62,7 @@ pub(super) fn await_repairs(world: &mut World<'_, impl Simulated>) -> Result<boo
         } else if world.now > started_at + OBSERVED_NANOS {
             return Ok(false);
         }
-        pass(world, 200 * MILLI)?;
+        run_for(world, 200 * MILLI)?;
     }
     Ok(true)
 }
@@ -103,7 +97,7 @@ fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
             // A sole initial member would bootstrap again.
             let setup = &mut world.host(id).setup;
             (setup.mode, setup.initializes) = (Mode::Idle, false);
-            world.down(id);
+            world.restart_later(id);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::bootstrap::Bootstrap;
 use crate::clock::{MILLI, SECOND};
 use crate::disk::corruption::Corruption;
 use crate::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Faults;
 use crate::settings::Options;
@@ -115,7 +115,7 @@ pub(super) fn apply_disk_fault(
         world.reach(fault.name());
         world.volume(id).is_known_diverged = false;
         let after = world.random.between(MILLI, world.environment.down_max);
-        world.at(after, SimEvent::Start(id));
+        world.enqueue(after, SimEvent::Start(id));
     }
     is_injected
 }
@@ -190,7 +190,7 @@ fn swap_volumes(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     let (first, second) = (take_volume(world, id), take_volume(world, other));
     mount(world, id, second);
     mount(world, other, first);
-    world.down(other);
+    world.restart_later(other);
     true
 }
 
@@ -244,14 +244,14 @@ fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -
     // The ledger must not record this cluster's commands, so its clients stay idle.
     (other.faults.are_active, other.bootstrap) = (false, Bootstrap::default());
     other.start_all();
-    let ran = pass(&mut other, 2 * SECOND).and_then(|()| {
+    let ran = run_for(&mut other, 2 * SECOND).and_then(|()| {
         // A state that ends before a member's log begins is treated as corrupt, not as foreign.
         let most = other.random.pick(&[40, 400]);
         for _ in 0..other.random.between(1, most) {
             other.propose_foreign(other.leader().unwrap_or(1));
-            pass(&mut other, MILLI)?;
+            run_for(&mut other, MILLI)?;
         }
-        pass(&mut other, SECOND / 2)
+        run_for(&mut other, SECOND / 2)
     });
     if let Err(violation) = ran {
         world.ledger.open().violation = Some(violation);

@@ -7,7 +7,7 @@ use super::ending::unrepaired;
 use super::faults::keep_former_volumes;
 use super::volume::{stop_host, unmount, wipe_host};
 use crate::clock::{MILLI, SECOND};
-use crate::driver::{pass, step_until};
+use crate::driver::{run_for, run_until};
 use crate::events::SimEvent;
 use crate::injection::quorum_loss::{recover_from, survivor};
 use crate::report::Violation;
@@ -59,7 +59,7 @@ pub(super) fn build_cluster(world: &mut World<'_, impl Simulated>) -> Result<boo
         world.reach("cluster with a witness");
     }
     // Leave time for the member files to be written.
-    pass(world, SECOND)?;
+    run_for(world, SECOND)?;
     world.disks().is_built = true;
     Ok(true)
 }
@@ -67,7 +67,7 @@ pub(super) fn build_cluster(world: &mut World<'_, impl Simulated>) -> Result<boo
 fn recover_and_grow(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     // Only the leader is certain to have every acknowledged write.
     let has_survivor = |world: &World<'_, _>| survivor(world).is_some();
-    step_until(world, has_survivor)?;
+    run_until(world, has_survivor)?;
     let Some(survivor) = survivor(world) else {
         return Ok(());
     };
@@ -98,12 +98,12 @@ fn add_member(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Viol
     }
     while world.checks.members().member(ReplicaId(id)).is_none() && world.now < end {
         if let Some(leader) = world.leader().filter(|_| world.operator.changes.is_empty()) {
-            world.propose_change(leader, vec![world.joining(id)], None);
+            world.propose_change(leader, vec![world.addition_of(id)], None);
         }
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
-    pass(world, SECOND / 2)?;
-    world.at(MILLI, SimEvent::Start(id));
+    run_for(world, SECOND / 2)?;
+    world.enqueue(MILLI, SimEvent::Start(id));
     await_voters(world, voters + 1)
 }
 
@@ -116,7 +116,7 @@ pub(super) fn await_voters(
         world.ensure(world.now < end, "liveness", || {
             format!("a fault-free cluster did not reach {count} voters")
         })?;
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use self::layout::build_cluster;
 use self::volume::{return_volumes, stop_host};
 use crate::actors::leader_tasks::run_leader_tasks;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::report::Violation;
@@ -107,7 +107,7 @@ pub(crate) fn run(
 
 /// Wipes all members or all but one, which may be down, so that a second cluster may form.
 fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let mut ids = world.in_any_order(world.hosts.keys().copied().collect());
+    let mut ids = world.shuffle(world.hosts.keys().copied().collect());
     if let Some(id) = ids.pop_if(|_| world.random.chance(700)) {
         // Its state may be the last copy of the data.
         let fault = world
@@ -125,12 +125,12 @@ fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violat
             .pick(&[DiskFault::WipedVolume, DiskFault::WipedHost]);
         apply_disk_fault(world, fault, id);
     }
-    pass(world, 3 * SECOND)
+    run_for(world, 3 * SECOND)
 }
 
 /// Injects disk faults into some members, and then leaves the cluster alone for a while.
 fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let mut ids = world.in_any_order(world.hosts.keys().copied().collect());
+    let mut ids = world.shuffle(world.hosts.keys().copied().collect());
     let count = world.random.pick(&[1, 1, 1, 1, 1, 2, 2, ids.len()]);
     let bystander = ids.split_off(count.min(ids.len())).pop();
     let bystander = bystander.filter(|_| world.random.chance(400));
@@ -147,7 +147,7 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
             interrupt_rejoin(world, id)?;
         }
         let pause = world.random.pick(&[0, 0, 100 * MILLI, 2 * SECOND]);
-        pass(world, pause)?;
+        run_for(world, pause)?;
     }
     if injected == world.hosts.len() {
         world.reach("disk faults on all members at once");
@@ -155,10 +155,10 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
         world.reach("disk faults on several members at once");
     }
     let quiet = world.random.between(1, 40) * world.election_nanos();
-    pass(world, quiet)?;
+    run_for(world, quiet)?;
     if let Some(id) = bystander {
-        world.repair(id);
-        world.at(MILLI, SimEvent::Start(id));
+        world.end_faults(id);
+        world.enqueue(MILLI, SimEvent::Start(id));
     }
     if world.random.chance(500) {
         return_volumes(world);
@@ -170,7 +170,7 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
 fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violation> {
     world.start(id);
     let delay = world.random.below(2 * world.election_nanos());
-    pass(world, delay)?;
+    run_for(world, delay)?;
     let (host, members) = (&world.hosts[&id], world.checks.members());
     let is_replacement = |own| members.contains(own) && !members.votes(own);
     let what = match host.member_id() {
@@ -190,15 +190,15 @@ fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<()
 fn disturb(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violation> {
     let kind = world.random.pick(&[Fault::Kill, Fault::Isolated]);
     world.log_event(format!("{kind:?} at {id}"));
-    world.break_down(id, kind);
+    world.inject_lasting_fault(id, kind);
     world.note_fault();
     if world.random.chance(500) {
         world.reach("disk fault while another member is offline");
         return Ok(());
     }
-    pass(world, 3 * SECOND)?;
+    run_for(world, 3 * SECOND)?;
     world.reach("disk fault while another member is lagging");
-    world.repair(id);
-    world.at(MILLI, SimEvent::Start(id));
+    world.end_faults(id);
+    world.enqueue(MILLI, SimEvent::Start(id));
     Ok(())
 }

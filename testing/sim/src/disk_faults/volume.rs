@@ -12,7 +12,7 @@ use crate::world::World;
 
 /// Kills the process or cuts the power, so that the host's files can be changed.
 pub(super) fn stop_host(world: &mut World<'_, impl Simulated>, id: u64) {
-    world.break_down(id, Fault::Kill);
+    world.inject_lasting_fault(id, Fault::Kill);
     world.hosts[&id].disk.cut_power(&mut world.random);
     world.note_fault();
 }
@@ -64,11 +64,11 @@ pub(super) fn return_volumes(world: &mut World<'_, impl Simulated>) {
         if world.volume(id).owner.is_some_and(|owner| owner != id) {
             stop_host(world, id);
             unmount(world, id);
-            world.down(id);
+            world.restart_later(id);
         }
         // A host whose volume does not return gets an empty one.
         restore_mount_point(world, id);
-        world.at(MILLI, SimEvent::Start(id));
+        world.enqueue(MILLI, SimEvent::Start(id));
     }
     let unmounted = mem::take(&mut world.disks().unmounted).into_iter();
     let (foreign, own): (Vec<_>, Vec<_>) = unmounted.partition(|(volume, _)| volume.is_foreign);
@@ -79,6 +79,6 @@ pub(super) fn return_volumes(world: &mut World<'_, impl Simulated>) {
         world.log_event(format!("a volume of {id} returns"));
         stop_host(world, id);
         mount(world, id, (volume, files));
-        world.down(id);
+        world.restart_later(id);
     }
 }

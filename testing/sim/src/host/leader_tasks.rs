@@ -32,7 +32,7 @@ pub(crate) type TaskFactory<M> = Arc<dyn Fn(&M) -> Box<dyn LeaderTasks> + Send +
 pub(crate) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
-    duties: Option<Box<dyn LeaderTasks>>,
+    tasks: Option<Box<dyn LeaderTasks>>,
     open: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
 }
 
@@ -42,7 +42,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
         Self {
             term,
             found,
-            duties: None,
+            tasks: None,
             open: Vec::new(),
         }
     }
@@ -53,9 +53,9 @@ impl<M: RawStateMachine> RunningTasks<M> {
 
     /// Returns the commands that are due, each with its number.
     pub(crate) fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)> {
-        self.duties
+        self.tasks
             .as_mut()
-            .map_or(Vec::new(), |duties| duties.due(time))
+            .map_or(Vec::new(), |tasks| tasks.due(time))
     }
 
     pub(crate) fn proposed(
@@ -68,19 +68,19 @@ impl<M: RawStateMachine> RunningTasks<M> {
 
     /// Returns the tasks, once they have started.
     pub(crate) fn started(&self) -> Option<&dyn LeaderTasks> {
-        self.duties.as_deref()
+        self.tasks.as_deref()
     }
 
     /// Passes the results of the read and of the commands to the tasks.
     pub(crate) fn poll(&mut self, time: u64) {
         if let Some(found) = self.found.take_if(|found| found.is_ready()) {
-            self.duties = found.wait().ok();
+            self.tasks = found.wait().ok();
             let term = self.term;
-            self.duties
+            self.tasks
                 .iter_mut()
-                .for_each(|duties| duties.lead(term, time));
+                .for_each(|tasks| tasks.lead(term, time));
         }
-        if self.found.is_none() && self.duties.is_none() {
+        if self.found.is_none() && self.tasks.is_none() {
             // The read failed. Retry at the next poll.
             self.term = 0;
         }
@@ -89,8 +89,8 @@ impl<M: RawStateMachine> RunningTasks<M> {
         self.open = open;
         for (number, pending) in ended {
             let outcome = pending.wait().map(drop);
-            let duties = self.duties.iter_mut();
-            duties.for_each(|duties| duties.ended(number, outcome.clone()));
+            let tasks = self.tasks.iter_mut();
+            tasks.for_each(|tasks| tasks.ended(number, outcome.clone()));
         }
     }
 }

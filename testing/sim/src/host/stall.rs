@@ -14,11 +14,11 @@ pub(crate) struct Stall {
 
 impl Stall {
     /// Returns the event if it can run now, and defers it otherwise.
-    pub(crate) fn admit(&mut self, due: SimEvent) -> Option<SimEvent> {
-        if !self.holds_up(&due) {
-            return Some(due);
+    pub(crate) fn admit(&mut self, event: SimEvent) -> Option<SimEvent> {
+        if !self.defers(&event) {
+            return Some(event);
         }
-        self.waiting.push(due);
+        self.waiting.push(event);
         None
     }
 
@@ -26,8 +26,8 @@ impl Stall {
         self.waiting
     }
 
-    fn holds_up(&self, due: &SimEvent) -> bool {
-        let needs_disk = match due {
+    fn defers(&self, event: &SimEvent) -> bool {
+        let needs_disk = match event {
             SimEvent::Run { task, .. } => {
                 !matches!(task.kind, TaskKind::Raft | TaskKind::ReadSnapshot)
             }

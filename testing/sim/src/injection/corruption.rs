@@ -10,7 +10,7 @@ use crate::world::cluster::survives;
 /// Corrupts a file immediately after a checkpoint. If more data were written between the
 /// checkpoint and the corruption, corruption of that data could be indistinguishable from a
 /// torn write.
-pub(super) fn rot(world: &mut World<'_, impl Simulated>, id: u64) {
+pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
     let repairing = world.running().find(|id| world.may_lose_again(*id));
     if let Some(id) = repairing {
         return corrupt_again(world, id);

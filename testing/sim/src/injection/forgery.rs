@@ -10,7 +10,7 @@ use crate::world::World;
 /// Delivers a forged message to a replica: either a vote request with an arbitrary term, or a
 /// removal notice.
 pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
-    let honest = world.queue.iter().find_map(|due| match due {
+    let honest = world.queue.iter().find_map(|event| match event {
         SimEvent::Arrive(to, message) if (*to, message.to.replica.0) == (id, id) => {
             Some(message.clone())
         }

@@ -6,9 +6,9 @@ pub(crate) mod isolated_leader;
 pub(crate) mod quorum_loss;
 mod reconfiguration;
 
-use self::corruption::rot;
+use self::corruption::corrupt;
 use self::forgery::forge;
-use self::isolated_leader::strand_leader;
+use self::isolated_leader::schedule_leader_isolation;
 use self::quorum_loss::lose_majority;
 use self::reconfiguration::{change_members, change_timing, join_at, move_to_other_addresses};
 use crate::clock::{HOUR, MILLI, SECOND};
@@ -49,7 +49,7 @@ pub(crate) fn next_fault(world: &mut World<'_, impl Simulated>) {
     let after = world
         .random
         .between(50 * MILLI, world.environment.fault_every);
-    world.at(after, SimEvent::Fault);
+    world.enqueue(after, SimEvent::Fault);
 }
 
 /// Returns whether a fault must be postponed until all address changes are recorded in the
@@ -84,12 +84,12 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
             let ids: Vec<u64> = world.running().collect();
             ids.into_iter().for_each(|id| world.cut_power(id));
         }
-        Fault::Isolated => world.cut_off(id),
+        Fault::Isolated => world.isolate(id),
         Fault::OneWay => {
             let others: Vec<u64> = world.hosts.keys().copied().collect();
             let other = world.random.pick(&others);
             world.network.cut.insert((id, other));
-            world.repair_later(id);
+            world.end_faults_later(id);
         }
         Fault::SlowDisk => {
             world
@@ -97,23 +97,23 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
                 .get_mut(&id)
                 .expect("replica should be running")
                 .is_slow = true;
-            world.repair_later(id);
+            world.end_faults_later(id);
         }
         Fault::HungDisk => {
             let most = world.random.pick(&[100 * MILLI, SECOND, 20 * SECOND]);
             world.stall(id).disk_hangs = true;
-            world.repair_within(id, 10 * MILLI, most);
+            world.end_faults_within(id, 10 * MILLI, most);
         }
         Fault::Pause => {
             let most = world.random.pick(&[200 * MILLI, SECOND, 5 * SECOND]);
             world.stall(id).is_paused = true;
-            world.repair_within(id, 100 * MILLI, most);
+            world.end_faults_within(id, 100 * MILLI, most);
         }
         Fault::FullDisk => {
             world.hosts[&id]
                 .disk
                 .set_room(Some(world.random.below(20_000)));
-            world.repair_later(id);
+            world.end_faults_later(id);
         }
         Fault::FailedDisk => {
             let after = world.random.below(10);
@@ -122,19 +122,19 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         Fault::FailedReads => {
             let one_in = world.random.pick(&[1, 3, 20]);
             world.hosts[&id].disk.fail_reads(Some(one_in));
-            world.repair_later(id);
+            world.end_faults_later(id);
             // Restart the replica sometimes, because most reads happen at startup.
             if world.random.chance(500) {
                 world.kill(id);
             }
         }
-        Fault::Stranded => strand_leader(world),
+        Fault::Stranded => schedule_leader_isolation(world),
         Fault::Transfer => world.transfer_leadership(id),
         Fault::Members => change_members(world, id),
         Fault::Timing => change_timing(world, id),
         Fault::Stop => world.request_stop(id),
         Fault::Wipe => world.wipe(id),
-        Fault::Rot => rot(world, id),
+        Fault::Rot => corrupt(world, id),
         Fault::LostMajority => lose_majority(world),
         Fault::Split => split(world, id),
         Fault::Bridge => leave_a_bridge(world, id),
@@ -173,7 +173,7 @@ fn split(world: &mut World<'_, impl Simulated>, id: u64) {
     let ours = all.filter(|(_, side)| *side == ours).map(|(id, _)| *id);
     let ours = ours.collect();
     let after = world.random.between(50 * MILLI, 3 * SECOND);
-    world.part(&ours, after);
+    world.partition(&ours, after);
 }
 
 /// Cuts all links except those of `id`.
@@ -190,6 +190,6 @@ fn leave_a_bridge(world: &mut World<'_, impl Simulated>, id: u64) {
             .network
             .cut
             .extend(others.iter().map(|to| (*from, *to)));
-        world.at(after, SimEvent::Repair(*from));
+        world.enqueue(after, SimEvent::EndFaults(*from));
     }
 }

@@ -22,10 +22,10 @@ pub(super) fn lose_majority(world: &mut World<'_, impl Simulated>) {
     let voters = running.map_or(0, |replica| replica.membership().voters().count() as u64);
     let back_max = world.random.below(voters / 2 + 1) as usize;
     for (number, id) in others.enumerate() {
-        world.end(id);
+        world.crash(id);
         world.hosts[&id].disk.survive_kill();
         if number < back_max {
-            world.down(id);
+            world.restart_later(id);
         } else {
             world
                 .hosts
@@ -39,12 +39,12 @@ pub(super) fn lose_majority(world: &mut World<'_, impl Simulated>) {
 
 /// Recovers the cluster from this replica, and restarts it.
 pub(crate) fn recover_from(world: &mut World<'_, impl Simulated>, survivor: u64) {
-    world.end(survivor);
+    world.crash(survivor);
     world.hosts[&survivor].disk.cut_power(&mut world.random);
     world.log_event(format!("{survivor} is the only survivor"));
     world.checks.recovered(survivor);
     recover(world, survivor);
-    world.down(survivor);
+    world.restart_later(survivor);
 }
 
 /// Returns the leader of a settled cluster, if it is a full replica and its whole log is
@@ -91,13 +91,13 @@ fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
 }
 
 fn try_to_recover(world: &mut World<'_, impl Simulated>, id: u64) -> Result<u64, String> {
-    let around = RecoveryEnv {
+    let env = RecoveryEnv {
         disk: Arc::new(world.hosts[&id].disk.clone()),
         wall: world.now,
         random: world.random.next(),
     };
     let recovery = Recovery::accept_data_loss();
-    let recovered = recover_cluster_in(around, LOG_DIR.as_ref(), &recovery);
+    let recovered = recover_cluster_in(env, LOG_DIR.as_ref(), &recovery);
     recovered
         .map(|recovered| recovered.cluster)
         .map_err(|error| error.to_string())

@@ -34,7 +34,7 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
     if members.len() < 6 && world.random.chance(600) {
         let is_witness = world.settings.is_next_a_witness();
         let new = world.new_replica(is_witness);
-        changes.push(world.joining(new));
+        changes.push(world.addition_of(new));
     }
     if members.len() > 1 && (changes.is_empty() || world.random.chance(300)) {
         let old = ReplicaId(world.random.pick(&members));
@@ -52,14 +52,17 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
         let address = format!("near {}", address(world.random.pick(&members)));
         changes.push(Change::SetAddress(moved, address));
     }
-    changes.extend(other_part(world, &members));
+    changes.extend(role_or_priority_change(world, &members));
     let expects = world.random.chance(500);
     let if_version = expects.then(|| version + world.random.below(2));
     world.propose_change(id, changes, if_version);
 }
 
 /// Picks a random change to a member's role or priority.
-fn other_part(world: &mut World<'_, impl Simulated>, members: &[u64]) -> Option<Change> {
+fn role_or_priority_change(
+    world: &mut World<'_, impl Simulated>,
+    members: &[u64],
+) -> Option<Change> {
     if members.is_empty() || !world.random.chance(300) {
         return None;
     }
@@ -106,11 +109,11 @@ pub(super) fn change_timing(world: &mut World<'_, impl Simulated>, id: u64) {
 /// cannot find them again.
 pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id: u64) {
     let members = world.members();
-    let is_whole = world.faults.data_loss.is_none()
+    let is_stable = world.faults.data_loss.is_none()
         && world.operator.changes.is_empty()
         && world.operator.joins.is_empty()
-        && know_each_other(world, &members);
-    if !is_whole || !members.contains(&id) || world.misplaced().is_some() {
+        && agree_on_membership(world, &members);
+    if !is_stable || !members.contains(&id) || world.misplaced().is_some() {
         return;
     }
     let others: Vec<u64> = members
@@ -141,7 +144,7 @@ pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id:
 }
 
 /// Returns whether all members are running and have the same durable membership.
-fn know_each_other(world: &World<'_, impl Simulated>, members: &[u64]) -> bool {
+fn agree_on_membership(world: &World<'_, impl Simulated>, members: &[u64]) -> bool {
     let version = |id: &u64| {
         let raft = world.hosts[id].running.as_ref()?.raft();
         let settled = raft.settled_membership()?;

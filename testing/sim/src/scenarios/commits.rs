@@ -1,7 +1,7 @@
 //! Submits commands until the cluster commits one.
 
 use crate::clock::{MILLI, SECOND};
-use crate::driver::{pass, step};
+use crate::driver::{run_for, step};
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -18,41 +18,41 @@ const WITHOUT_NANOS: u64 = 10 * SECOND;
 /// replicas to catch up.
 pub(crate) fn commit_again(
     world: &mut World<'_, impl Simulated>,
-    well: &[u64],
+    healthy: &[u64],
     when: &str,
 ) -> Result<(), Violation> {
-    pass(world, 3 * SECOND)?;
+    run_for(world, 3 * SECOND)?;
     let before = world.clients.counts.applied;
     // Growing logs extend the wait, but they may grow forever without a commit.
     let deadline = world.now + 300 * SECOND;
     let (mut since, mut length) = (world.now, 0);
     while world.clients.counts.applied == before {
-        let shortest = shortest_log(world, well);
+        let shortest = shortest_log(world, healthy);
         if shortest > length {
             (since, length) = (world.now, shortest);
         }
         if world.now > deadline.min(since + 20 * world.effective_timeout()) {
             // A membership change in progress may have changed the quorum.
-            if !world.checks.are_enough(|id| well.contains(&id)) {
+            if !world.checks.are_enough(|id| healthy.contains(&id)) {
                 return Ok(());
             }
-            let text = format!("{when}, but {well:?} cannot commit");
+            let text = format!("{when}, but {healthy:?} cannot commit");
             world.violate("liveness", text);
         }
-        well.iter().for_each(|id| world.request_command(*id));
-        pass(world, 20 * MILLI)?;
+        healthy.iter().for_each(|id| world.request_command(*id));
+        run_for(world, 20 * MILLI)?;
     }
     Ok(())
 }
 
-fn shortest_log(world: &World<'_, impl Simulated>, well: &[u64]) -> u64 {
+fn shortest_log(world: &World<'_, impl Simulated>, healthy: &[u64]) -> u64 {
     let members = world.checks.members();
     let belongs = |id: &&u64| {
         members
             .member(littleraft::membership::ReplicaId(**id))
             .is_some()
     };
-    let running = well.iter().filter(belongs);
+    let running = healthy.iter().filter(belongs);
     let running = running.filter_map(|id| world.hosts[id].running.as_ref());
     let lasts = running.map(|replica| replica.raft().durable());
     lasts.min().unwrap_or_default()
@@ -79,14 +79,14 @@ pub(super) fn commit_without(
 }
 
 /// Submits commands to these replicas until a command is applied. Returns `false` on timeout.
-pub(super) fn commit_by(
+pub(super) fn commit_through(
     world: &mut World<'_, impl Simulated>,
     ids: &[u64],
 ) -> Result<bool, Violation> {
     let (before, until) = (world.clients.counts.applied, world.now + PATIENCE);
     while world.clients.counts.applied == before && world.now < until {
         ids.iter().for_each(|id| world.request_command(*id));
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     Ok(world.clients.counts.applied > before)
 }
@@ -102,10 +102,10 @@ pub(super) fn leave_behind(
 ) -> Result<Option<u64>, Violation> {
     let (term, before) = term_and_committed(world, last);
     for id in behind {
-        world.break_down(*id, Fault::Isolated);
+        world.inject_lasting_fault(*id, Fault::Isolated);
     }
     for _ in 0..3 {
-        commit_by(world, &[leader])?;
+        commit_through(world, &[leader])?;
     }
     let (now, committed) = term_and_committed(world, last);
     Ok((now == term && committed >= before + 3).then_some(committed))

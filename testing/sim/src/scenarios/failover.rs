@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::clients::calls::Call;
+use crate::clients::submission::Submission;
 use crate::clock::MILLI;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -32,12 +32,12 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     }
     let (before, kind) = (world.clients.counts, world.random.pick(&kinds));
-    give_commands(world, &remaining)?;
+    submit_commands(world, &remaining)?;
     world.log_event(format!("{kind:?} at the leader {leader}"));
-    world.break_down(leader, kind);
-    give_commands(world, &remaining)?;
+    world.inject_lasting_fault(leader, kind);
+    submit_commands(world, &remaining)?;
     while !world.clients.open.is_empty() {
-        pass(world, 10 * MILLI)?;
+        run_for(world, 10 * MILLI)?;
     }
     let now = world.clients.counts;
     let lost = 2 * COMMANDS - (now.applied - before.applied) - (now.overtaken - before.overtaken);
@@ -46,23 +46,25 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         world.violate("requests survive failover", text);
     }
     world.reach("failover without failed requests");
-    world.repair(leader);
+    world.end_faults(leader);
     world.start(leader);
     world.check()
 }
 
-fn give_commands(
+fn submit_commands(
     world: &mut World<'_, impl Simulated>,
     remaining: &[u64],
 ) -> Result<(), Violation> {
     for _ in 0..COMMANDS {
         let id = world.random.pick(remaining);
-        let call = world
-            .call(id)
-            .map(|call| Call::with_timeout(call, PATIENCE));
-        call.into_iter().for_each(|call| world.give_command(call));
+        let submission = world
+            .submission(id)
+            .map(|submission| Submission::with_timeout(submission, PATIENCE));
+        submission
+            .into_iter()
+            .for_each(|submission| world.submit_command(submission));
         let after = world.random.below(2 * MILLI);
-        pass(world, after)?;
+        run_for(world, after)?;
     }
     Ok(())
 }

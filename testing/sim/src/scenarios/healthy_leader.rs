@@ -1,7 +1,7 @@
 //! Checks that a healthy leader keeps its leadership when any one other replica fails, even if the
 //! cluster is idle.
 
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -30,12 +30,12 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     if !kinds.is_empty() && !spared.is_empty() {
         let (id, kind) = (world.random.pick(&spared), world.random.pick(&kinds));
         world.log_event(format!("{kind:?} at {id} while {leader} is leader"));
-        world.break_down(id, kind);
+        world.inject_lasting_fault(id, kind);
         away = Some(id);
     }
     stays(world, leader)?;
     if let Some(id) = away {
-        world.repair(id);
+        world.end_faults(id);
         world.start(id);
         world.reach("follower returned without disrupting the leader");
     }
@@ -46,7 +46,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
 fn stays(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
     let term = world.leaders.keys().last().copied();
     let timeouts = world.random.between(1, 10);
-    pass(world, timeouts * world.election_nanos())?;
+    run_for(world, timeouts * world.election_nanos())?;
     let stays = world.leader() == Some(leader) && world.leaders.keys().last().copied() == term;
     if !stays {
         let text = format!("replica {leader} lost the leadership of a settled cluster");

@@ -3,10 +3,10 @@
 
 use littleraft::membership::ReplicaId;
 
-use super::commits::{commit_again, commit_by};
+use super::commits::{commit_again, commit_through};
 use super::settle::unsettled;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -22,31 +22,30 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let members = world.members();
     let are_all_full = members.iter().all(|id| world.may_lead(*id));
     let is_allowed = world.faults.allows(Fault::Wipe) && !world.may_lose_contact();
-    let Ok([lost, away, behind, killed @ ..]) = <[u64; 5]>::try_from(world.in_any_order(members))
-    else {
+    let Ok([lost, away, behind, killed @ ..]) = <[u64; 5]>::try_from(world.shuffle(members)) else {
         return Ok(());
     };
     if !is_allowed || !are_all_full || !world.can_be_spared(lost) {
         return Ok(());
     }
     world.log_event(format!("{lost} is wiped while {away} is offline"));
-    world.break_down(away, Fault::Isolated);
+    world.inject_lasting_fault(away, Fault::Isolated);
     world.wipe(lost);
     let until = world.now + 60 * SECOND;
     while world.faults.data_loss.is_some() && world.now < until {
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     world.ensure(world.faults.data_loss.is_none(), "repair", || {
         format!("a majority is healthy, but {}", unsettled(world))
     })?;
-    pass(world, 3 * SECOND)?;
+    run_for(world, 3 * SECOND)?;
     // The operator may have used a different ID for the replacement.
     if world.checks.members().is_voter(ReplicaId(lost)) {
-        world.break_down(behind, Fault::Isolated);
-        commit_by(world, &[lost])?;
+        world.inject_lasting_fault(behind, Fault::Isolated);
+        commit_through(world, &[lost])?;
         killed
             .iter()
-            .for_each(|id| world.break_down(*id, Fault::Kill));
+            .for_each(|id| world.inject_lasting_fault(*id, Fault::Kill));
         world.network.cut.clear();
         commit_again(
             world,
@@ -55,6 +54,6 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         )?;
         world.reach("quorum with a member replaced while a peer was offline");
     }
-    world.repair_all();
+    world.end_all_faults();
     Ok(())
 }

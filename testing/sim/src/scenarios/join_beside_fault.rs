@@ -4,7 +4,7 @@ use littleraft_core::ReplicaId;
 
 use super::settle::leader_of_full_voters;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -19,7 +19,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = leader.filter(|_| world.faults.allows(Fault::Join)) else {
         return Ok(());
     };
-    let members = world.in_any_order(world.members());
+    let members = world.shuffle(world.members());
     let (failed, contact) = (members[0], members[1]);
     let kind = world
         .random
@@ -27,14 +27,14 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.log_event(format!("{kind:?} at {failed} while {leader} is leader"));
     let id = world.new_joiner(contact);
     world.operator.joins.clear();
-    world.break_down(failed, kind);
+    world.inject_lasting_fault(failed, kind);
     let deadline = world.now + JOIN_NANOS;
     while !world.checks.members().is_voter(ReplicaId(id)) {
         world.ensure(world.now < deadline, "liveness", || {
             let reason = &world.hosts[&id].last_error;
             format!("a majority is healthy, but {id} has not become a voter: {reason}")
         })?;
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     world.reach("replica joined beside a fault");
     Ok(())

@@ -9,7 +9,7 @@ use littleraft::membership::{ReplicaId, Role};
 use littleraft_core::Change;
 
 use crate::clock::SECOND;
-use crate::driver::{step, step_until};
+use crate::driver::{run_until, step};
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -41,22 +41,22 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     }
     others.retain(|id| *id != leader);
     let new = begin_replacement(world, leader, others[0]);
-    if step_until(world, |world| is_promoting(world, leader, new))? {
+    if run_until(world, |world| is_promoting(world, leader, new))? {
         world.log_event(format!(
             "{leader} and {new} are partitioned from {others:?}"
         ));
-        world.part(&BTreeSet::from([leader, new]), SECOND);
+        world.partition(&BTreeSet::from([leader, new]), SECOND);
         world.drop_partitioned_messages();
         read_once_replaced(world, leader)?;
     }
-    world.repair_all();
+    world.end_all_faults();
     Ok(())
 }
 
 /// Starts replacing `old`, and returns the ID of the new replica.
 fn begin_replacement(world: &mut World<'_, impl Simulated>, leader: u64, old: u64) -> u64 {
     let new = world.new_replica(false);
-    let mut change = world.joining(new);
+    let mut change = world.addition_of(new);
     if let Change::Add(member) = &mut change {
         member.replaces = Some(ReplicaId(old));
     }
@@ -72,14 +72,14 @@ fn is_promoting(world: &World<'_, impl Simulated>, leader: u64, new: u64) -> boo
 
 fn read_once_replaced(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
     world.set_own_timing(leader, PATIENT);
-    step_until(world, |world| {
+    run_until(world, |world| {
         world.is_replaced(leader) || !world.claims_leadership(leader)
     })?;
     // The clients' commit index is updated in the next step.
     step(world)?;
     if world.is_replaced(leader) {
         world.request_read(leader);
-        step_until(world, |world| !world.claims_leadership(leader))?;
+        run_until(world, |world| !world.claims_leadership(leader))?;
         world.reach("read on a deposed leader in joint membership");
     }
     world.set_own_timing(leader, world.settings.timing);

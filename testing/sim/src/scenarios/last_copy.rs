@@ -6,12 +6,12 @@
 
 use littleraft::membership::ReplicaId;
 
-use super::commits::{PATIENCE, commit_by, leave_behind};
+use super::commits::{PATIENCE, commit_through, leave_behind};
 use super::restored_member;
 use crate::checks::LogImage;
 use crate::clock::{MILLI, SECOND};
 use crate::disk::SimDisk;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::report::Violation;
@@ -39,7 +39,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
             let leader = world.leader();
             let (first, others): (Vec<u64>, Vec<u64>) =
                 voters.into_iter().partition(|id| Some(*id) == leader);
-            let all = [first, world.in_any_order(others)].concat();
+            let all = [first, world.shuffle(others)].concat();
             all.try_into()
                 .map_or(Ok(()), |all| restored_member::run(world, all))
         }
@@ -65,10 +65,10 @@ fn restore_older_copies(
     let Some(leader) = world.leader().filter(|id| voters.contains(id)) else {
         return Ok(());
     };
-    let mut others = world.in_any_order(voters);
+    let mut others = world.shuffle(voters);
     others.retain(|id| *id != leader);
     let behind = others.split_off(others.len().div_ceil(2));
-    let mut restored = world.in_any_order([others, vec![leader]].concat());
+    let mut restored = world.shuffle([others, vec![leader]].concat());
     let last = restored.pop().expect("list should contain the leader");
 
     let disks = restored.iter().map(|id| world.hosts[id].disk.copy());
@@ -80,26 +80,26 @@ fn restore_older_copies(
     world.log_event(format!(
         "{restored:?} are restored from outdated backups, and {last} has all data"
     ));
-    let kept = begin_last_copy(world, last);
+    let original = begin_last_copy(world, last);
     for (id, copy) in restored.iter().zip(copies) {
         world.replace_disk(*id, copy);
     }
     let others = [restored, behind].concat();
     others.iter().for_each(|id| world.start(*id));
-    if !commit_by(world, &others)? {
+    if !commit_through(world, &others)? {
         return Ok(());
     }
     world.start(last);
     let until = world.now + PATIENCE;
     while world.hosts[&last].process.is_some() && world.now < until {
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     check_cause(world, last)?;
     // The cause must persist across a restart.
     world.start(last);
     check_cause(world, last)?;
     world.reach(Fault::OlderCopy.name());
-    check_kept(world, last, &kept)
+    check_kept(world, last, &original)
 }
 
 /// Checks that wiped initial members do not bootstrap the cluster again while another initial
@@ -109,7 +109,7 @@ fn empty_majority(
     voters: Vec<u64>,
 ) -> Result<(), Violation> {
     let majority = voters.len() / 2 + 1;
-    let mut wiped = world.in_any_order(voters);
+    let mut wiped = world.shuffle(voters);
     let last = wiped.pop().expect("there should be at least three voters");
     let initial = world.initial_members.len();
     wiped.retain(|id| *id <= initial as u64);
@@ -118,7 +118,7 @@ fn empty_majority(
         return Ok(());
     }
     world.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
-    let kept = begin_last_copy(world, last);
+    let original = begin_last_copy(world, last);
     for id in &wiped {
         world.replace_disk(*id, SimDisk::default());
     }
@@ -130,18 +130,18 @@ fn empty_majority(
         .collect();
     others.into_iter().for_each(|id| world.start(id));
     let late = world.random.pick(&[0, SECOND, LATE]);
-    pass(world, late)?;
+    run_for(world, late)?;
     world.start(last);
     let until = world.now + LATE;
     while world.now < until {
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
         let initial_member = wiped.iter().find(|id| world.claims_leadership(**id));
         world.ensure(initial_member.is_none(), "single bootstrap", || {
             format!("wiped replica {initial_member:?} became leader although {last} has all data")
         })?;
     }
     world.reach(Fault::WipedMajority.name());
-    check_kept(world, last, &kept)
+    check_kept(world, last, &original)
 }
 
 /// Stops all replicas and disables the usual checks. Returns the log of replica `last`, which
@@ -149,21 +149,23 @@ fn empty_majority(
 fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage {
     world.ledger.open().is_closed = true;
     for id in world.hosts.keys().copied().collect::<Vec<_>>() {
-        world.end(id);
+        world.crash(id);
         world.hosts[&id].disk.survive_kill();
     }
     world.network.cut.clear();
-    world.queue.cancel(|due| matches!(due, SimEvent::Start(_)));
-    world.hosts[&last].durable.look().clone()
+    world
+        .queue
+        .cancel(|event| matches!(event, SimEvent::Start(_)));
+    world.hosts[&last].durable.log().clone()
 }
 
 /// Checks that replica `last` has stopped, and that its error reports that the other replicas
 /// have lost entries.
 fn check_cause(world: &World<'_, impl Simulated>, last: u64) -> Result<(), Violation> {
     let host = &world.hosts[&last];
-    let names_it = host.last_error.contains("have lost committed entries");
+    let names_cause = host.last_error.contains("have lost committed entries");
     world.ensure(
-        host.running.is_none() && names_it,
+        host.running.is_none() && names_cause,
         "last copy stops",
         || {
             let words = &host.last_error;
@@ -178,10 +180,10 @@ fn check_cause(world: &World<'_, impl Simulated>, last: u64) -> Result<(), Viola
 fn check_kept(
     world: &World<'_, impl Simulated>,
     last: u64,
-    kept: &LogImage,
+    original: &LogImage,
 ) -> Result<(), Violation> {
-    let now = world.hosts[&last].durable.look().clone();
-    world.ensure(now.continues(kept), "last copy preserved", || {
-        format!("{last} had all data ({kept}), but now has {now}")
+    let now = world.hosts[&last].durable.log().clone();
+    world.ensure(now.continues(original), "last copy preserved", || {
+        format!("{last} had all data ({original}), but now has {now}")
     })
 }

@@ -4,8 +4,8 @@
 
 use littleraft::membership::ReplicaId;
 
-use super::commits::commit_by;
-use crate::driver::{pass, step_until};
+use super::commits::commit_through;
+use crate::driver::{run_for, run_until};
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -29,7 +29,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     {
         lead_again(world, leader, successor)?;
     }
-    world.repair_all();
+    world.end_all_faults();
     Ok(())
 }
 
@@ -42,24 +42,24 @@ fn read_uncommitted(
     others: &[u64],
 ) -> Result<bool, Violation> {
     for id in others.iter().chain([&leader]) {
-        world.break_down(*id, Fault::Isolated);
+        world.inject_lasting_fault(*id, Fault::Isolated);
     }
     // Append the entries in several writes. At startup, the entries of the last write are
     // always loaded into memory, so only the entries of earlier writes have to be read from
     // disk.
     for _ in 0..3 {
         world.request_command(leader);
-        pass(world, world.election_nanos() / 6)?;
+        run_for(world, world.election_nanos() / 6)?;
     }
-    world.break_down(leader, Fault::Kill);
+    world.inject_lasting_fault(leader, Fault::Kill);
     let host = world.hosts.get_mut(&leader).expect("leader should exist");
     host.setup.tail_bytes = 0;
     world.start(leader);
     world.delay_reads(leader, true);
     // The other replicas cannot reach each other, so only this replica can be elected.
     world.network.reconnect(leader);
-    let leads = step_until(world, |world| world.claims_leadership(leader))?;
-    pass(world, world.election_nanos() / 2)?;
+    let leads = run_until(world, |world| world.claims_leadership(leader))?;
+    run_for(world, world.election_nanos() / 2)?;
     Ok(leads)
 }
 
@@ -72,9 +72,9 @@ fn replace_entries(
     others: &[u64],
 ) -> Result<Option<u64>, Violation> {
     world.network.cut.clear();
-    world.break_down(leader, Fault::Isolated);
+    world.inject_lasting_fault(leader, Fault::Isolated);
     let successor = |world: &World<'_, _>| world.leader().filter(|id| *id != leader);
-    step_until(world, |world| successor(world).is_some())?;
+    run_until(world, |world| successor(world).is_some())?;
     let Some(successor) = successor(world) else {
         return Ok(None);
     };
@@ -84,9 +84,9 @@ fn replace_entries(
         return Ok(None);
     };
     world.network.cut.clear();
-    world.break_down(behind, Fault::Isolated);
+    world.inject_lasting_fault(behind, Fault::Isolated);
     world.drop_partitioned_messages();
-    Ok(commit_by(world, &[leader])?.then_some(successor))
+    Ok(commit_through(world, &[leader])?.then_some(successor))
 }
 
 /// Transfers leadership back to the original leader, which then reads the same log indexes
@@ -98,6 +98,6 @@ fn lead_again(
 ) -> Result<(), Violation> {
     world.delay_reads(leader, false);
     world.request_transfer(successor, Some(ReplicaId(leader)), Some(successor));
-    step_until(world, |world| world.operator.transfers.is_empty())?;
+    run_until(world, |world| world.operator.transfers.is_empty())?;
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Checks that a fault-free cluster completes its background tasks.
 
 use crate::clock::SECOND;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -10,18 +10,18 @@ use crate::world::World;
 const REST: u64 = 15 * SECOND;
 
 /// Runs the cluster without faults, and then checks that no tasks remain.
-pub(crate) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    if world.application.finder.is_none() {
+pub(super) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    if world.application.leader_tasks.is_none() {
         return Ok(());
     }
-    pass(world, REST)?;
+    run_for(world, REST)?;
     let leader = world.leader().and_then(|id| world.hosts.get_mut(&id));
     let leader = leader.filter(|host| !host.setup.is_witness);
     let leader = leader.and_then(|host| host.running.as_mut());
     let tasks = leader.and_then(|leader| leader.leader_tasks.as_ref());
     let left = match tasks.and_then(|tasks| tasks.started()) {
         None => Some("no leader is running the background tasks".into()),
-        Some(duties) => duties.left(),
+        Some(tasks) => tasks.left(),
     };
     left.into_iter()
         .for_each(|text| world.violate("duties", text));

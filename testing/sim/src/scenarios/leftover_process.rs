@@ -8,7 +8,7 @@ use littleraft_core::{MemberId, Message, ReplicaId};
 
 use super::settle::leader_of_full_voters;
 use crate::clock::MILLI;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::settings::setup::TOKEN;
@@ -44,8 +44,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         _ => (from.replica, request.address) = (ReplicaId(1 << 20), "elsewhere".into()),
     }
     if case > 0 {
-        world.break_down(member.id.0, Fault::Kill);
-        pass(world, 2 * world.effective_timeout())?;
+        world.inject_lasting_fault(member.id.0, Fault::Kill);
+        run_for(world, 2 * world.effective_timeout())?;
     }
     world.log_event(format!("{leader} receives {request:?} from {from:?}"));
     let message = Message {
@@ -57,7 +57,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         body: Body::Join(request.into()),
     };
     world.deliver(leader, message);
-    pass(world, 100 * MILLI)?;
+    run_for(world, 100 * MILLI)?;
     world.ensure(
         !world.checks.has_admitted(from),
         "no leftover processes",

@@ -12,7 +12,7 @@ mod join_beside_fault;
 mod joint_read;
 mod last_copy;
 mod late_read;
-pub(crate) mod leader_tasks;
+mod leader_tasks;
 mod leftover_process;
 mod partial_repair;
 mod promotion;
@@ -25,10 +25,10 @@ mod unreadable;
 mod voter_change;
 
 use self::commits::commit_again;
-use self::settle::{check_digests, settle};
+use self::settle::{check_final_state, settle};
 use crate::actors::leader_tasks::run_leader_tasks;
 use crate::clock::MILLI;
-use crate::driver::step;
+use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::injection::corruption::restart_corrupted;
@@ -36,8 +36,28 @@ use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
-/// Runs the whole simulation: the fault phase, the repairs, and the final scenarios and checks.
+/// Runs the whole simulation.
 pub(crate) fn run(
+    world: &mut World<'_, impl Simulated>,
+    fault_nanos: u64,
+) -> Result<(), Violation> {
+    run_fault_phase(world, fault_nanos)?;
+    check_recovery(world)?;
+    run_scenarios(world)?;
+    check_final_state(world)?;
+    world.check()?;
+    // Each of these scenarios leaves the cluster unfit for another one.
+    match world.random.below(10) {
+        0 => join_beside_fault::run(world),
+        1 => voter_change::run(world),
+        2 | 3 => slow_network::run(world),
+        4 => slow_leader::run(world),
+        5 | 6 => promotion::run(world),
+        _ => last_copy::run(world),
+    }
+}
+
+fn run_fault_phase(
     world: &mut World<'_, impl Simulated>,
     fault_nanos: u64,
 ) -> Result<(), Violation> {
@@ -51,16 +71,20 @@ pub(crate) fn run(
         slow_network::slow_down_links(world);
     }
     world.start_all();
-    world.at(50 * MILLI, SimEvent::Fault);
+    world.enqueue(50 * MILLI, SimEvent::Fault);
     run_leader_tasks(world);
     world.ledger.open().apply_errors = world.environment.apply_errors;
-    while world.now < fault_nanos {
-        step(world)?;
-    }
+    run_for(world, fault_nanos)?;
     world.ledger.open().apply_errors = 0;
-    (world.faults.are_active, world.network.links) = (false, None);
+    world.faults.are_active = false;
+    world.network.links = None;
+    Ok(())
+}
+
+/// Ends the faults on a majority and then on all hosts, after which the cluster must work normally.
+fn check_recovery(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     partial_repair::run(world)?;
-    world.repair_all();
+    world.end_all_faults();
     settle(world)?;
     let members = world.members();
     commit_again(world, &members, "all faults were repaired")?;
@@ -68,39 +92,26 @@ pub(crate) fn run(
     slow_network::wait_for_short_timeouts(world)?;
     settle(world)?;
     service::serve_all(world)?;
-    service::check_timer(world)?;
-    service::check_clock_jumps(world)?;
-    settle(world)?;
-    healthy_leader::run(world)?;
-    settle(world)?;
-    failover::run(world)?;
-    settle(world)?;
-    id_reuse::run(world)?;
-    settle(world)?;
-    leftover_process::run(world)?;
-    settle(world)?;
-    late_read::run(world)?;
-    settle(world)?;
-    joint_read::run(world)?;
-    settle(world)?;
-    unreadable::run(world)?;
-    settle(world)?;
+    service::check_timer(world)
+}
+
+/// Runs the scenarios from which the cluster must recover.
+fn run_scenarios(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    let scenarios = [
+        service::check_clock_jumps,
+        healthy_leader::run,
+        failover::run,
+        id_reuse::run,
+        leftover_process::run,
+        late_read::run,
+        joint_read::run,
+        unreadable::run,
+    ];
+    for scenario in scenarios {
+        scenario(world)?;
+        settle(world)?;
+    }
     hung_disk::run(world)?;
     restart_corrupted(world);
-    settle(world)?;
-    leader_tasks::finish_leader_tasks(world)?;
-    settle(world)?;
-    let applied = world.members_running().map(|running| running.applied());
-    world.clients.check(applied.min().unwrap_or(0));
-    check_digests(world);
-    world.check()?;
-    // Each of these scenarios leaves the cluster unfit for another one.
-    match world.random.below(10) {
-        0 => join_beside_fault::run(world),
-        1 => voter_change::run(world),
-        2 | 3 => slow_network::run(world),
-        4 => slow_leader::run(world),
-        5 | 6 => promotion::run(world),
-        _ => last_copy::run(world),
-    }
+    Ok(())
 }

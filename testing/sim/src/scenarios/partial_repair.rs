@@ -28,21 +28,24 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     }
     let broken = generate_broken(world);
-    world.repair_all();
+    world.end_all_faults();
     world.log_event(format!("except for {broken:?}"));
     for id in &broken {
         let kind = world.random.pick(&kinds);
-        world.break_down(*id, kind);
+        world.inject_lasting_fault(*id, kind);
     }
     // Sometimes restart all replicas, so that none of them starts with a known leader.
     let restarts = world.random.chance(400);
-    let well: Vec<u64> = world.hosts.keys().copied().collect();
-    let well: Vec<u64> = well.into_iter().filter(|id| !broken.contains(id)).collect();
-    for id in well.iter().filter(|_| restarts) {
+    let healthy: Vec<u64> = world.hosts.keys().copied().collect();
+    let healthy: Vec<u64> = healthy
+        .into_iter()
+        .filter(|id| !broken.contains(id))
+        .collect();
+    for id in healthy.iter().filter(|_| restarts) {
         world.cut_power(*id);
-        world.at(MILLI, SimEvent::Start(*id));
+        world.enqueue(MILLI, SimEvent::Start(*id));
     }
-    commit_again(world, &well, "a majority was repaired")
+    commit_again(world, &healthy, "a majority was repaired")
 }
 
 /// Picks the replicas that stay faulty, such that the rest can still make progress.

@@ -5,7 +5,7 @@ use littleraft::config::Config;
 
 use super::commits::commit_again;
 use super::settle::settle;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::host::degradation::Degradation;
 use crate::operator::QUIET_NANOS;
@@ -49,7 +49,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
             format!("{id} has not become a voter in {PROMOTION_TIMEOUTS} election timeouts")
         })?;
         world.request_command(contact);
-        pass(world, election / 20)?;
+        run_for(world, election / 20)?;
     }
     world.reach(coverage_point);
     commit_again(world, &[contact], "a distant member was promoted")
@@ -66,7 +66,7 @@ fn restart_with_high_limits(world: &mut World<'_, impl Simulated>) -> Result<(),
         world.kill(id);
     }
     settle(world)?;
-    pass(world, QUIET_NANOS)
+    run_for(world, QUIET_NANOS)
 }
 
 /// Returns whether this is a voter that can lose its volume, and then find its peers again.

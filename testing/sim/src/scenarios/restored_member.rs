@@ -6,7 +6,7 @@ use littleraft::membership::ReplicaId;
 
 use super::commits::leave_behind;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::{pass, step_until};
+use crate::driver::{run_for, run_until};
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::report::Violation;
@@ -35,11 +35,11 @@ pub(super) fn run(
     ));
     // Restoring a backup violates the assumptions of the usual checks.
     world.ledger.open().is_closed = true;
-    world.break_down(third, Fault::Kill);
+    world.inject_lasting_fault(third, Fault::Kill);
     world.replace_disk(third, copy);
     world.start(third);
-    let is_told = |world: &World<'_, _>| world.hosts[&third].durable.look().has_lost();
-    if !step_until(world, is_told)? {
+    let is_notified = |world: &World<'_, _>| world.hosts[&third].durable.log().has_lost();
+    if !run_until(world, is_notified)? {
         return Ok(());
     }
     drop_messages_from(world, first);
@@ -49,17 +49,17 @@ pub(super) fn run(
         let leader = third.and_then(|replica| replica.progress().leader);
         leader == Some(ReplicaId(first)) && world.claims_leadership(first)
     };
-    let is_led = step_until(world, is_in_contact)?;
+    let is_led = run_until(world, is_in_contact)?;
     drop_messages_from(world, first);
     let running = world.hosts[&third].running.as_ref();
     let has_all = running.is_none_or(|replica| replica.progress().last >= committed);
     if !is_led || has_all {
         return Ok(());
     }
-    world.repair(second);
+    world.end_faults(second);
     let until = world.now + 5 * SECOND;
     while world.now < until {
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
         let leads = [second, third]
             .into_iter()
             .find(|id| world.claims_leadership(*id));
@@ -74,7 +74,7 @@ pub(super) fn run(
 /// Kills a replica and drops its in-flight messages. Otherwise, those messages could deliver
 /// the missing entries to the restored member.
 fn drop_messages_from(world: &mut World<'_, impl Simulated>, id: u64) {
-    world.break_down(id, Fault::Kill);
-    let is_its = |due: &SimEvent| matches!(due, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
+    world.inject_lasting_fault(id, Fault::Kill);
+    let is_its = |event: &SimEvent| matches!(event, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
     world.queue.cancel(is_its);
 }

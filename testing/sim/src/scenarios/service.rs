@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::settle::settle;
 use crate::clock::{HOUR, MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -27,9 +27,9 @@ pub(super) fn serve_all(world: &mut World<'_, impl Simulated>) -> Result<(), Vio
         let id = world.random.pick(&members);
         world.request_command(id);
         let after = world.random.below(5 * MILLI);
-        pass(world, after)?;
+        run_for(world, after)?;
     }
-    pass(world, 2 * SECOND)?;
+    run_for(world, 2 * SECOND)?;
     if world.faults.data_loss != data_loss {
         // The commands have revealed latent corruption, so a fault was still active.
         settle(world)?;
@@ -80,17 +80,17 @@ pub(super) fn check_clock_jumps(world: &mut World<'_, impl Simulated>) -> Result
     };
     let started_at = world.now;
     world.request_command(leader);
-    pass(world, 100 * MILLI)?;
+    run_for(world, 100 * MILLI)?;
     let earlier = world.checks.newest_time();
     for host in world.hosts.values_mut() {
         host.wall_offset = world.random.below(2 * HOUR);
     }
     world.transfer_leadership(leader);
-    pass(world, SECOND)?;
+    run_for(world, SECOND)?;
     for id in world.members() {
         world.request_command(id);
     }
-    pass(world, SECOND)?;
+    run_for(world, SECOND)?;
     let passed = world.now - started_at;
     let gone = world.checks.newest_time().saturating_sub(earlier);
     if gone > passed * 5 / 4 + SECOND {

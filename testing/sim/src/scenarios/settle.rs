@@ -3,9 +3,10 @@
 use littleraft::membership::ReplicaId;
 use littleraft::status::State;
 
+use super::leader_tasks::finish_leader_tasks;
 use crate::actors::operator::stop_unknown_peers;
 use crate::clock::SECOND;
-use crate::driver::{pass, step};
+use crate::driver::{run_for, step};
 use crate::fault::DataLoss;
 use crate::host::running::Running;
 use crate::operator::QUIET_NANOS;
@@ -16,7 +17,7 @@ use crate::world::World;
 /// The time that the cluster has to recover after all faults are repaired.
 const RECOVERY_NANOS: u64 = 60 * SECOND;
 
-pub(crate) fn settle(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+pub(super) fn settle(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let until = world.now + RECOVERY_NANOS;
     while !is_settled(world) {
         stop_unknown_peers(world);
@@ -112,7 +113,7 @@ fn preferred(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
 pub(super) fn leader_of_full_voters(
     world: &mut World<'_, impl Simulated>,
 ) -> Result<Option<u64>, Violation> {
-    pass(
+    run_for(
         world,
         (world.operator.last_change + QUIET_NANOS).saturating_sub(world.now),
     )?;
@@ -122,15 +123,26 @@ pub(super) fn leader_of_full_voters(
         let followers = world.hosts[id]
             .running
             .iter()
-            .flat_map(|it| it.raft().followers());
+            .flat_map(|running| running.raft().followers());
         followers.count() + 1 == world.members().len()
     };
     let leader = world.leader().filter(is_spare).filter(reaches_all);
     Ok(leader.filter(|_| world.members().iter().all(is_spare)))
 }
 
+/// Waits for all remaining work, and checks the clients' history and the members' states.
+pub(crate) fn check_final_state(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
+    settle(world)?;
+    finish_leader_tasks(world)?;
+    settle(world)?;
+    let applied = world.members_running().map(|running| running.applied());
+    world.clients.check(applied.min().unwrap_or(0));
+    check_digests(world);
+    Ok(())
+}
+
 /// Checks that all members have the same state.
-pub(crate) fn check_digests(world: &World<'_, impl Simulated>) {
+fn check_digests(world: &World<'_, impl Simulated>) {
     let machines = Vec::from_iter(world.members_running().filter_map(Running::machine));
     let states = Vec::from_iter(machines.iter().map(|machine| machine.lock()));
     if world

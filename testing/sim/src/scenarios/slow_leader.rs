@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::settle::leader_of_full_voters;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::host::degradation::Degradation;
 use crate::report::Violation;
@@ -85,8 +85,8 @@ fn check_no_election(
 
 fn write_and_wait(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let id = world.random.pick(&Vec::from_iter(world.running()));
-    if let Some(call) = world.call(id) {
-        world.give_command(call.with_timeout(Duration::from_nanos(2 * PERIOD)));
+    if let Some(submission) = world.submission(id) {
+        world.submit_command(submission.with_timeout(Duration::from_nanos(2 * PERIOD)));
     }
-    pass(world, 300 * MILLI)
+    run_for(world, 300 * MILLI)
 }

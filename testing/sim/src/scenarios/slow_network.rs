@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::settle::leader_of_full_voters;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::Fault;
 use crate::network::links::{Limits, Links, MTU};
 use crate::report::Violation;
@@ -21,7 +21,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let limits = slow_down_links(world);
     // The timeouts adapt, which may take several elections.
     commit_in_time(world, &members, limits, 0)?;
-    pass(world, 3 * timeout_for(world, limits))?;
+    run_for(world, 3 * timeout_for(world, limits))?;
     commit_in_time(world, &members, limits, 0)?;
 
     let Some(leader) = world.leader() else {
@@ -44,7 +44,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         .members()
         .members
         .iter()
-        .all(|it| it.priority == 0);
+        .all(|member| member.priority == 0);
     let is_stable = world.leaders.len() == elections || may_time_out || !is_preferred;
     world.ensure(is_stable, "leader stability", || {
         format!("a command of {bytes} bytes caused an election")
@@ -76,7 +76,7 @@ fn fail_over_slowly(
     ]);
     world.log_event(format!("the leader {leader} fails: {fault:?}"));
     match fault {
-        Some(fault) => world.break_down(leader, fault),
+        Some(fault) => world.inject_lasting_fault(leader, fault),
         None => {
             world
                 .network
@@ -117,10 +117,13 @@ fn commit_in_time(
             )
         })?;
         let id = world.random.pick(members);
-        if let Some(call) = world.call(id).filter(|_| world.clients.open.is_empty()) {
-            world.give_command(call.with_timeout(Duration::from_nanos(limit)));
+        if let Some(submission) = world
+            .submission(id)
+            .filter(|_| world.clients.open.is_empty())
+        {
+            world.submit_command(submission.with_timeout(Duration::from_nanos(limit)));
         }
-        pass(world, 20 * MILLI)?;
+        run_for(world, 20 * MILLI)?;
     }
     Ok(())
 }
@@ -134,7 +137,7 @@ pub(super) fn wait_for_short_timeouts(
         world.ensure(world.now < until, "timeouts recover", || {
             "an election timeout is still raised on a fast network".into()
         })?;
-        pass(world, 100 * MILLI)?;
+        run_for(world, 100 * MILLI)?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use littleraft::membership::ReplicaId;
 
 use crate::clock::{MILLI, SECOND};
 use crate::disk::SNAPSHOTS_DIR;
-use crate::driver::pass;
+use crate::driver::run_for;
 use crate::fault::{DataLoss, Fault};
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -32,9 +32,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let down = Vec::from_iter(others.take(minority).map(|voter| voter.0));
     let is_needed = !members.has_quorum(|voter| voter.0 != id && !down.contains(&voter.0));
     down.iter()
-        .for_each(|id| world.break_down(*id, Fault::Kill));
+        .for_each(|id| world.inject_lasting_fault(*id, Fault::Kill));
     // The leader detects the failures with its pings, which it sends once per second.
-    pass(world, 3 * SECOND)?;
+    run_for(world, 3 * SECOND)?;
 
     world.log_event(format!(
         "{id} cannot read a snapshot while {down:?} are down"
@@ -43,7 +43,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
     let corruption = Corruption::State(SNAPSHOTS_DIR.into());
     world.inject(id, |injector| injector.unreadable(corruption));
-    pass(world, 2 * SECOND)?;
+    run_for(world, 2 * SECOND)?;
     let has_stopped = world.hosts[&id].running.is_none();
     world.ensure(!(is_needed && has_stopped), "postponed repair", || {
         format!("{id} stopped for a repair although the others are not a majority")
@@ -55,7 +55,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         world.ensure(world.now < deadline, "liveness", || {
             format!("{id} is not repaired although the others are a majority")
         })?;
-        pass(world, 100 * MILLI)?;
+        run_for(world, 100 * MILLI)?;
     }
     world.reach("unreadable old data led to a repair");
     Ok(())

@@ -7,7 +7,7 @@ use littleraft_core::Change;
 use super::commits::commit_without;
 use super::settle::leader_of_full_voters;
 use crate::clock::SECOND;
-use crate::driver::{pass, step_until};
+use crate::driver::{run_for, run_until};
 use crate::fault::Fault;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
@@ -32,14 +32,14 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     match kind {
         Fault::FullDisk if fill_disk(world, failed, leader)? => {}
         Fault::FullDisk => return Ok(()),
-        _ => world.break_down(failed, kind),
+        _ => world.inject_lasting_fault(failed, kind),
     }
     let delay = world.random.pick(&[0, 0, SECOND]);
-    pass(world, delay)?;
+    run_for(world, delay)?;
 
-    let last = world.hosts[&leader].durable.look().last();
+    let last = world.hosts[&leader].durable.log().last();
     world.propose_change(leader, vec![Change::Remove(ReplicaId(removed))], None);
-    step_until(world, |world| world.operator.changes.is_empty())?;
+    run_until(world, |world| world.operator.changes.is_empty())?;
     let is_removed = world.checks.members().member(ReplicaId(removed)).is_none();
     if removed == failed {
         world.ensure(is_removed, "liveness", || {
@@ -50,7 +50,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         world.reach("removal rejected beside a fault");
     }
     // If compaction has let the member store new entries, filling up again is a further fault.
-    if kind == Fault::FullDisk && world.hosts[&failed].durable.look().last() > last {
+    if kind == Fault::FullDisk && world.hosts[&failed].durable.log().last() > last {
         world.hosts[&failed].disk.set_room(None);
     }
     members.retain(|id| ![failed, removed].contains(id));
@@ -70,7 +70,7 @@ fn fill_disk(
     let before = blocked_writes(world);
     for _ in 0..300 {
         world.request_command(leader);
-        step_until(world, |world| world.clients.open.is_empty())?;
+        run_until(world, |world| world.clients.open.is_empty())?;
         if blocked_writes(world) != before {
             return Ok(true);
         }

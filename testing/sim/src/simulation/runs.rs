@@ -35,7 +35,7 @@ pub struct Simulation<'a, M> {
     pub options: Options,
     make: Box<dyn Fn(&SimDisk) -> io::Result<M> + 'a>,
     workload: Box<dyn FnMut(&mut Random) -> Vec<u8> + 'a>,
-    finder: Option<TaskFactory<M>>,
+    leader_tasks: Option<TaskFactory<M>>,
     is_same: Option<fn(&M, &M) -> bool>,
 }
 
@@ -62,7 +62,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
                 encoded.expect("command should be encodable").into()
             }),
             is_same: None,
-            finder: None,
+            leader_tasks: None,
         }
     }
 
@@ -81,7 +81,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         mut self,
         find: impl Fn(&M) -> Box<dyn LeaderTasks> + Send + Sync + 'static,
     ) -> Self {
-        self.finder = Some(Arc::new(find));
+        self.leader_tasks = Some(Arc::new(find));
         self
     }
 
@@ -111,7 +111,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Runs one seed.
     pub fn run(&mut self, seed: u64) -> Report {
         let mut world = World::new(seed, &self.options, &*self.make, &mut *self.workload);
-        world.application.finder.clone_from(&self.finder);
+        world
+            .application
+            .leader_tasks
+            .clone_from(&self.leader_tasks);
         world.application.is_same = self.is_same;
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {

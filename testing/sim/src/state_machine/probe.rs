@@ -59,7 +59,7 @@ pub(crate) struct Probe<M> {
     ledger: SharedLedger,
     is_restored: bool,
     /// The on-disk state, if the state is persisted.
-    kept: Option<Stored>,
+    store: Option<Stored>,
     stager: Option<SimStager>,
     random: Random,
     /// The index and the tag of the command whose last attempt has failed.
@@ -82,7 +82,7 @@ impl<M: RawStateMachine> Probe<M> {
             applied_index: None,
             ledger,
             is_restored: false,
-            kept: None,
+            store: None,
             stager: None,
             random: Random::new(incarnation.id << 32 | incarnation.start),
             failed: None,
@@ -118,9 +118,9 @@ impl<M: RawStateMachine> Probe<M> {
 
     /// Stores the state as if it had been written without the library.
     pub(crate) fn store_unreplicated(&mut self) -> io::Result<()> {
-        let kept = self.kept.as_mut();
-        kept.map_or(Ok(()), |kept| {
-            kept.write(
+        let store = self.store.as_mut();
+        store.map_or(Ok(()), |store| {
+            store.write(
                 LogId::default(),
                 &LibraryState::default(),
                 &*self.shared.lock(),
@@ -129,11 +129,11 @@ impl<M: RawStateMachine> Probe<M> {
     }
 
     /// Persists the state as `setup` specifies.
-    pub(crate) fn kept(mut self, setup: &Setup) -> io::Result<Self> {
+    pub(crate) fn with_store(mut self, setup: &Setup) -> io::Result<Self> {
         self.stager = setup.stages.then(|| SimStager(self.shared.disk.clone()));
-        let kept = Stored::open(self.shared.disk.clone(), setup, &mut *self.shared.lock())?;
+        let store = Stored::open(self.shared.disk.clone(), setup, &mut *self.shared.lock())?;
         self.is_restored = true;
-        self.kept = Some(kept);
+        self.store = Some(store);
         Ok(self)
     }
 
@@ -228,7 +228,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         let mut ledger = self.ledger.open();
         ledger.record(place, applied);
         ledger.has_uncacheable_response |= !Self::is_cacheable(&response);
-        if let Some(stored) = &mut self.kept {
+        if let Some(stored) = &mut self.store {
             stored
                 .store_command(place, &*self.shared.lock())
                 .map_err(permanent)?;
@@ -246,7 +246,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             None => self.machine().restore(snapshot).map_err(permanent)?,
         }
         self.is_restored = true;
-        self.kept.iter_mut().for_each(Stored::reset_applied_index);
+        self.store.iter_mut().for_each(Stored::reset_applied_index);
         self.shared.disk.lose(DIVERGENCE_FILE.as_ref());
         Ok(())
     }
@@ -283,33 +283,33 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
 
 impl<M: Simulated> Kind<Self> for Probe<M> {
     fn commit(probe: &mut Self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        let Some(kept) = &mut probe.kept else {
+        let Some(store) = &mut probe.store else {
             return M::Kind::commit(&mut *probe.shared.lock(), upto, library).map_err(permanent);
         };
-        kept.commit(upto, library, &*probe.shared.lock())?;
+        store.commit(upto, library, &*probe.shared.lock())?;
         let stager = probe.stager.as_ref();
         stager.map_or(Ok(()), |stager| {
-            stager.remove_up_to(kept.last_persisted().0.index)
+            stager.remove_up_to(store.last_persisted().0.index)
         })
     }
 
     fn sync(probe: &mut Self) -> io::Result<()> {
-        match &mut probe.kept {
-            Some(kept) => kept.sync(&*probe.shared.lock()),
+        match &mut probe.store {
+            Some(store) => store.sync(&*probe.shared.lock()),
             None => M::Kind::sync(&mut *probe.shared.lock()),
         }
     }
 
     fn is_empty(probe: &Self) -> io::Result<bool> {
-        let kept = probe.kept.as_ref();
-        kept.map_or_else(
+        let store = probe.store.as_ref();
+        store.map_or_else(
             || M::Kind::is_empty(&*probe.shared.lock()),
-            |kept| Ok(!kept.exists),
+            |store| Ok(!store.exists),
         )
     }
 
     fn applied_index(probe: &Self) -> Option<u64> {
-        let stored = probe.kept.as_ref().and_then(Stored::applied_index);
+        let stored = probe.store.as_ref().and_then(Stored::applied_index);
         stored.or_else(|| M::Kind::applied_index(&*probe.shared.lock()))
     }
 
@@ -318,7 +318,7 @@ impl<M: Simulated> Kind<Self> for Probe<M> {
     }
 
     fn last_persisted(probe: &Self) -> Option<(LogId, LibraryState)> {
-        let kept = probe.kept.as_ref().map(Stored::last_persisted);
-        kept.or_else(|| M::Kind::last_persisted(&*probe.shared.lock()))
+        let store = probe.store.as_ref().map(Stored::last_persisted);
+        store.or_else(|| M::Kind::last_persisted(&*probe.shared.lock()))
     }
 }

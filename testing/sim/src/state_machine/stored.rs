@@ -41,7 +41,7 @@ impl Stored {
         setup: &Setup,
         machine: &mut M,
     ) -> io::Result<Self> {
-        let mut kept = Self {
+        let mut store = Self {
             disk,
             stored: Default::default(),
             every: setup.stored_every,
@@ -52,21 +52,21 @@ impl Stored {
             exists: false,
         };
         let path = Path::new(MACHINE_DIR).join("state");
-        let file = match kept.disk.open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(kept),
+        let file = match store.disk.open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(store),
             other => other?,
         };
         // After a process crash, the file and its directory entry may exist only in the page cache.
         file.sync_data()?;
-        kept.disk.sync_dir(Path::new(MACHINE_DIR))?;
+        store.disk.sync_dir(Path::new(MACHINE_DIR))?;
         let mut bytes = vec![0; file.length()? as usize];
         file.read_at(&mut bytes, 0)?;
         let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
         let Content(position, library, state, applied) = parse(bytes.into()).map_err(damaged)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
-        (kept.stored, kept.exists) = ((position, LibraryState(library)), true);
-        kept.applied = applied;
-        Ok(kept)
+        (store.stored, store.exists) = ((position, LibraryState(library)), true);
+        store.applied = applied;
+        Ok(store)
     }
 
     pub(crate) fn applied_index(&self) -> Option<u64> {

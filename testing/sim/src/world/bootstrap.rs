@@ -33,7 +33,7 @@ impl<M: Simulated> World<'_, M> {
                 Members::Initialized | Members::AlwaysInitialized => Mode::Idle,
             };
             let after = self.environment.some(&mut self.random, 0, 20 * MILLI);
-            self.at(after, SimEvent::Start(id));
+            self.enqueue(after, SimEvent::Start(id));
         }
     }
 

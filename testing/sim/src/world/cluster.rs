@@ -129,8 +129,8 @@ impl<M: Simulated> World<'_, M> {
     /// Returns the highest effective election timeout of the running members.
     pub(crate) fn effective_timeout(&self) -> u64 {
         let members = self.checks.members().members.iter();
-        let running = members.filter_map(|it| self.hosts.get(&it.id.0)?.running.as_ref());
-        let timeouts = running.map(|it| it.raft().election_timeout().as_nanos() as u64);
+        let running = members.filter_map(|member| self.hosts.get(&member.id.0)?.running.as_ref());
+        let timeouts = running.map(|member| member.raft().election_timeout().as_nanos() as u64);
         timeouts.fold(self.election_nanos(), u64::max)
     }
 
@@ -148,7 +148,8 @@ impl<M: Simulated> World<'_, M> {
             .iter()
             .filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
-        let misplaced = recorded.find(|it| self.network.address_of(it.id.0) != it.address);
+        let misplaced =
+            recorded.find(|member| self.network.address_of(member.id.0) != member.address);
         misplaced.map(|member| member.id.0)
     }
 
@@ -169,7 +170,7 @@ impl<M: Simulated> World<'_, M> {
                 let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
-            Some(None) => *member != id && self.hosts[member].durable.look().membership() == newest,
+            Some(None) => *member != id && self.hosts[member].durable.log().membership() == newest,
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
@@ -179,7 +180,7 @@ impl<M: Simulated> World<'_, M> {
     /// Returns whether another full replica has received the initial state, which a witness cannot
     /// supply.
     pub(crate) fn has_other_state(&self, id: u64) -> bool {
-        let has_log = |other: u64| self.hosts[&other].durable.look().last().index > 0;
+        let has_log = |other: u64| self.hosts[&other].durable.log().last().index > 0;
         let mut members = self.members().into_iter();
         members.any(|other| other != id && self.may_lead(other) && has_log(other))
     }

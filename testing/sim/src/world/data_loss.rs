@@ -19,7 +19,9 @@ impl<M: Simulated> World<'_, M> {
     /// Returns whether a file of this replica is corrupted.
     pub(crate) fn is_corrupted(&self, id: u64) -> bool {
         match self.faults.data_loss {
-            Some(DataLoss::Corrupted(rotten, _) | DataLoss::Corrupt(rotten)) => rotten == id,
+            Some(DataLoss::Corrupted(corrupted, _) | DataLoss::Corrupt(corrupted)) => {
+                corrupted == id
+            }
             _ => self.has_bad_volume(id),
         }
     }
@@ -31,7 +33,7 @@ impl<M: Simulated> World<'_, M> {
             path.extension()
                 .is_some_and(|extension| extension == "part")
         };
-        matches!(&self.faults.data_loss, Some(DataLoss::Corrupted(rotten, path)) if *rotten == id && has_arrived(path))
+        matches!(&self.faults.data_loss, Some(DataLoss::Corrupted(corrupted, path)) if *corrupted == id && has_arrived(path))
     }
 
     /// Replaces the disk with an empty one and restarts the replica.
@@ -61,7 +63,7 @@ impl<M: Simulated> World<'_, M> {
         // The operator may remove the member while it is already rejoining.
         if is_removed {
             self.faults.data_loss = Some(DataLoss::Lost(id));
-            self.at(SECOND, SimEvent::Operate);
+            self.enqueue(SECOND, SimEvent::Operate);
         }
     }
 
@@ -123,7 +125,7 @@ impl<M: Simulated> World<'_, M> {
         let Some(own) = members.member(ReplicaId(id)) else {
             // The member has been replaced in the meantime.
             self.faults.data_loss = None;
-            self.end(id);
+            self.crash(id);
             self.host(id).is_gone = true;
             return;
         };
@@ -172,7 +174,7 @@ impl<M: Simulated> World<'_, M> {
         }
         self.faults.data_loss = Some(DataLoss::Lost(id));
         self.host(id).is_gone = true;
-        self.at(MILLI, SimEvent::Operate);
+        self.enqueue(MILLI, SimEvent::Operate);
     }
 
     /// Returns the path that the error must contain. For a missing snapshot, the error can only

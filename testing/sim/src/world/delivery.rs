@@ -45,14 +45,14 @@ impl<M: Simulated> World<'_, M> {
         let is_doubted = is_cut || self.network.cut.contains(&(to, from));
         if is_doubted && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
-            self.at(after, SimEvent::Unreachable { id: from, address });
+            self.enqueue(after, SimEvent::Unreachable { id: from, address });
         }
         if is_cut || self.random.chance(environment.loss) {
             return;
         }
         if let Some(links) = &mut self.network.links {
             if let Some(after) = links.transmit(self.now, (from, to), &message, &mut self.random) {
-                self.at(after, SimEvent::Arrive(to, Box::new(message)));
+                self.enqueue(after, SimEvent::Arrive(to, Box::new(message)));
             }
             return;
         }
@@ -72,7 +72,7 @@ impl<M: Simulated> World<'_, M> {
             if !self.faults.are_active {
                 after = self.network.keep_order((from, to), self.now + after) - self.now;
             }
-            self.at(after, SimEvent::Arrive(to, Box::new(message.clone())));
+            self.enqueue(after, SimEvent::Arrive(to, Box::new(message.clone())));
         }
     }
 
@@ -101,7 +101,7 @@ impl<M: Simulated> World<'_, M> {
             matches!(&message.body, Body::RequestVote(vote) if vote.kind != VoteKind::PreVote);
         if is_vote && self.faults.allows(Fault::Loss) && self.random.chance(10) {
             let after = self.random.below(10 * MILLI);
-            self.at(after, SimEvent::Repeat(to, message.clone().into()));
+            self.enqueue(after, SimEvent::Repeat(to, message.clone().into()));
         }
         self.deliver(to, message);
     }
@@ -137,7 +137,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Drops in-flight messages on partitioned links.
     pub(crate) fn drop_partitioned_messages(&mut self) {
-        let is_lost = |due: &SimEvent| match due {
+        let is_lost = |event: &SimEvent| match event {
             SimEvent::Arrive(to, message) => {
                 self.network.cut.contains(&(message.from.replica.0, *to))
             }

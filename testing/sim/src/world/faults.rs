@@ -15,14 +15,14 @@ use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
     /// Injects a fault that lasts until it is explicitly repaired.
-    pub(crate) fn break_down(&mut self, id: u64, kind: Fault) {
+    pub(crate) fn inject_lasting_fault(&mut self, id: u64, kind: Fault) {
         match kind {
             Fault::Pause => self.stall(id).is_paused = true,
             Fault::HungDisk => self.stall(id).disk_hangs = true,
             Fault::Kill => {
-                self.end(id);
+                self.crash(id);
                 self.hosts[&id].disk.survive_kill();
-                let starts = |due: &SimEvent| matches!(due, SimEvent::Start(of) if *of == id);
+                let starts = |event: &SimEvent| matches!(event, SimEvent::Start(of) if *of == id);
                 self.queue.cancel(starts);
             }
             // The replica can send but not receive.
@@ -35,18 +35,19 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn kill(&mut self, id: u64) {
-        self.end(id);
+        self.crash(id);
         self.hosts[&id].disk.survive_kill();
-        self.down(id);
+        self.restart_later(id);
     }
 
     pub(crate) fn cut_power(&mut self, id: u64) {
-        self.end(id);
+        self.crash(id);
         self.hosts[&id].disk.cut_power(&mut self.random);
-        self.down(id);
+        self.restart_later(id);
     }
 
-    pub(crate) fn end(&mut self, id: u64) {
+    /// Ends the process of a host, without restarting it.
+    pub(crate) fn crash(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         host.process_at(self.now);
         if let Some(process) = host.process.take() {
@@ -66,28 +67,28 @@ impl<M: Simulated> World<'_, M> {
         for id in Vec::from_iter(self.running()) {
             let after = self.random.below(10 * MILLI);
             let address = self.network.address_of(peer);
-            self.at(after, SimEvent::Crashed { id, address });
+            self.enqueue(after, SimEvent::Crashed { id, address });
         }
     }
 
-    pub(crate) fn cut_off(&mut self, id: u64) {
+    pub(crate) fn isolate(&mut self, id: u64) {
         // False reports must not affect safety, and in particular not leases.
         if self.hosts[&id].running.is_some() {
             self.report_crash(id);
         }
         self.network.separate(id, self.hosts.keys().copied());
-        self.repair_later(id);
+        self.end_faults_later(id);
     }
 
     /// Partitions the replicas in `ours` from the other replicas, and schedules the end of the
     /// partition.
-    pub(crate) fn part(&mut self, ours: &BTreeSet<u64>, after: u64) {
+    pub(crate) fn partition(&mut self, ours: &BTreeSet<u64>, after: u64) {
         let others = self.hosts.keys().filter(|id| !ours.contains(id));
         for other in others {
             self.network.separate(*other, ours.iter().copied());
         }
         ours.iter()
-            .for_each(|id| self.at(after, SimEvent::Repair(*id)));
+            .for_each(|id| self.enqueue(after, SimEvent::EndFaults(*id)));
     }
 
     pub(crate) fn stall(&mut self, id: u64) -> &mut Stall {
@@ -113,16 +114,16 @@ impl<M: Simulated> World<'_, M> {
         host.durable.forget();
     }
 
-    pub(crate) fn repair_later(&mut self, id: u64) {
-        self.repair_within(id, 50 * MILLI, 3 * SECOND);
+    pub(crate) fn end_faults_later(&mut self, id: u64) {
+        self.end_faults_within(id, 50 * MILLI, 3 * SECOND);
     }
 
-    pub(crate) fn repair_within(&mut self, id: u64, least: u64, most: u64) {
+    pub(crate) fn end_faults_within(&mut self, id: u64, least: u64, most: u64) {
         let after = self.random.between(least, most);
-        self.at(after, SimEvent::Repair(id));
+        self.enqueue(after, SimEvent::EndFaults(id));
     }
 
-    pub(crate) fn repair(&mut self, id: u64) {
+    pub(crate) fn end_faults(&mut self, id: u64) {
         self.network.reconnect(id);
         if let Some(host) = self.hosts.get_mut(&id) {
             if std::mem::take(&mut host.is_slow) {
@@ -148,30 +149,30 @@ impl<M: Simulated> World<'_, M> {
         if stall.is_paused {
             self.checks.resumed(id, self.now);
         }
-        for due in stall.into_deferred() {
+        for event in stall.into_deferred() {
             let after = self.random.below(2 * MILLI);
-            self.at(after, due);
+            self.enqueue(after, event);
         }
     }
 
-    pub(crate) fn repair_all(&mut self) {
+    pub(crate) fn end_all_faults(&mut self) {
         self.log_event("all faults are repaired".into());
-        (self.environment, self.faults.strand_until) = (self.environment.calm(), 0);
+        (self.environment, self.faults.isolate_leaders_until) = (self.environment.calm(), 0);
         // Cancel scheduled repairs, because they would prematurely end the faults that later
         // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
         // repair.
-        let is_off = |due: &SimEvent| {
-            let breaks = matches!(due, SimEvent::Strand(_) | SimEvent::CutOff(_));
-            breaks || matches!(due, SimEvent::Repair(_) | SimEvent::Rush(_))
+        let is_off = |event: &SimEvent| {
+            let breaks = matches!(event, SimEvent::IsolateLeader(_) | SimEvent::Isolate(_));
+            breaks || matches!(event, SimEvent::EndFaults(_) | SimEvent::RequestTo(_))
         };
         self.queue.cancel(is_off);
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
-            self.repair(id);
+            self.end_faults(id);
             // Cancel any pending disk failure. An idle replica rarely writes, so the failure might
             // otherwise be triggered long after the fault phase has ended.
             self.hosts[&id].disk.cancel_failure();
-            self.at(MILLI, SimEvent::Start(id));
+            self.enqueue(MILLI, SimEvent::Start(id));
         }
     }
 }

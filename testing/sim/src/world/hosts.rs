@@ -13,7 +13,7 @@ use littleraft_wal::Options;
 
 use super::World;
 use crate::checks::Durable;
-use crate::clock::{Clock, MILLI, SECOND};
+use crate::clock::{Clock, MILLI};
 use crate::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
 use crate::executor::Executor;
 use crate::host::log_reads::LogReads;
@@ -21,12 +21,10 @@ use crate::host::process::{AnyReplica, Phase, Process, each};
 use crate::host::recorder::{Record, Recorder};
 use crate::host::stall::Stall;
 use crate::host::{Host, time};
+use crate::operator::JOIN_PATIENCE;
 use crate::settings::setup::{Mode, Setup};
 use crate::state_machine::Simulated;
 use crate::state_machine::probe::{AppliedIndex, Probe};
-
-/// The time after which the operator gives a joining replica the addresses of all members.
-pub(crate) const PATIENCE: u64 = 3 * SECOND;
 
 impl<M: Simulated> World<'_, M> {
     /// Adds the host of an idle replica, without starting it.
@@ -95,7 +93,7 @@ impl<M: Simulated> World<'_, M> {
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;
         (setup.mode, setup.join_at) = (Mode::Join, vec![contact]);
-        self.operator.joins.insert(id, self.now + PATIENCE);
+        self.operator.joins.insert(id, self.now + JOIN_PATIENCE);
         self.start(id);
         id
     }

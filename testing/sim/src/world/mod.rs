@@ -10,7 +10,7 @@ pub(crate) mod cluster;
 mod data_loss;
 mod delivery;
 mod faults;
-pub(crate) mod hosts;
+mod hosts;
 mod repair;
 mod requests;
 mod scheduling;
@@ -52,7 +52,7 @@ pub(crate) struct Application<'a, M> {
     pub(crate) make: &'a dyn Fn(&SimDisk) -> io::Result<M>,
     pub(crate) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
     /// Creates the leaders' background tasks, if there are any.
-    pub(crate) finder: Option<TaskFactory<M>>,
+    pub(crate) leader_tasks: Option<TaskFactory<M>>,
     /// Compares two states, if they can be compared.
     pub(crate) is_same: Option<fn(&M, &M) -> bool>,
 }
@@ -77,6 +77,7 @@ pub(crate) struct World<'a, M: Simulated> {
     pub(crate) network: Network,
     /// The state of the disk-fault mode, if it is enabled.
     pub(crate) disks: Option<Disks>,
+    /// The leader of each term.
     pub(crate) leaders: BTreeMap<u64, u64>,
     pub(crate) journal: Journal,
     pub(crate) reached: BTreeMap<&'static str, u64>,
@@ -123,7 +124,7 @@ impl<'a, M: Simulated> World<'a, M> {
             application: Application {
                 make,
                 workload,
-                finder: None,
+                leader_tasks: None,
                 is_same: None,
             },
             hosts: BTreeMap::new(),
@@ -147,6 +148,7 @@ impl<'a, M: Simulated> World<'a, M> {
         world
     }
 
+    /// Returns the violation that has been recorded since the last call, if any.
     pub(crate) fn check(&mut self) -> Result<(), Violation> {
         let violation = self.ledger.open().violation.take();
         violation.map_or(Ok(()), |violation| Err(self.with_context(violation)))
@@ -174,12 +176,14 @@ impl<'a, M: Simulated> World<'a, M> {
         self.journal.highlight(self.now, &text);
     }
 
+    /// Counts a coverage point.
     pub(crate) fn reach(&mut self, what: &'static str) {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    pub(crate) fn at(&mut self, after: u64, due: SimEvent) {
-        self.queue.push(self.now + after, due);
+    /// Schedules an event `after` this many nanoseconds.
+    pub(crate) fn enqueue(&mut self, after: u64, event: SimEvent) {
+        self.queue.push(self.now + after, event);
     }
 
     pub(crate) fn violate(&self, invariant: &'static str, text: String) {
@@ -190,7 +194,7 @@ impl<'a, M: Simulated> World<'a, M> {
         self.settings.timing.election.as_nanos() as u64
     }
 
-    pub(crate) fn in_any_order(&mut self, mut ids: Vec<u64>) -> Vec<u64> {
+    pub(crate) fn shuffle(&mut self, mut ids: Vec<u64>) -> Vec<u64> {
         ids.sort_by_cached_key(|_| self.random.next());
         ids
     }

@@ -7,7 +7,7 @@ use littleraft::membership::ReplicaId;
 use littleraft_core::{Change, Member};
 
 use super::World;
-use crate::clients::calls::Call;
+use crate::clients::submission::Submission;
 use crate::clients::{Operation, QUERY};
 use crate::host::process::each;
 use crate::host::running::Running;
@@ -19,7 +19,7 @@ use crate::state_machine::probe::{FOREIGN_TAG, tagged};
 
 impl<M: Simulated> World<'_, M> {
     /// Captures the current state of a replica, or returns `None` if it does not serve clients.
-    pub(crate) fn call(&self, id: u64) -> Option<Call> {
+    pub(crate) fn submission(&self, id: u64) -> Option<Submission> {
         let host = self.hosts.get(&id)?;
         let running = host.running.as_ref();
         if !self.serves_clients(id) || host.setup.is_witness {
@@ -31,7 +31,7 @@ impl<M: Simulated> World<'_, M> {
                 || running.leader_tasks.is_some()
                 || self.clients.has_proposals_at(id)
         };
-        Some(Call {
+        Some(Submission {
             incarnation: Incarnation {
                 id,
                 start: host.start,
@@ -47,12 +47,12 @@ impl<M: Simulated> World<'_, M> {
 
     /// Sends a random client request to this replica, if it is running.
     pub(crate) fn send_request_to(&mut self, id: u64) {
-        if let Some(call) = self.call(id) {
+        if let Some(submission) = self.submission(id) {
             self.with_replica(id, |world, replica| {
                 world.clients.send_request(
                     replica,
                     &mut world.random,
-                    call,
+                    submission,
                     world.application.workload,
                 )
             });
@@ -72,17 +72,17 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn request_command(&mut self, id: u64) {
-        if let Some(call) = self.call(id) {
-            self.give_command(call);
+        if let Some(submission) = self.submission(id) {
+            self.submit_command(submission);
         }
     }
 
-    pub(crate) fn give_command(&mut self, call: Call) {
-        self.with_replica(call.incarnation.id, |world, replica| {
+    pub(crate) fn submit_command(&mut self, submission: Submission) {
+        self.with_replica(submission.incarnation.id, |world, replica| {
             world.clients.request_command(
                 replica,
                 &mut world.random,
-                call,
+                submission,
                 world.application.workload,
             )
         });
@@ -124,7 +124,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Returns the change that adds this replica as a voter.
-    pub(crate) fn joining(&self, id: u64) -> Change {
+    pub(crate) fn addition_of(&self, id: u64) -> Change {
         Change::Add(Member {
             witness: self.hosts[&id].setup.is_witness,
             ..Member::voter(id, address(id))

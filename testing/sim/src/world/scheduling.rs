@@ -24,11 +24,11 @@ impl<M: Simulated> World<'_, M> {
         };
         let start = process.start;
         for task in mem::take(&mut process.log_reads.released) {
-            self.at(0, SimEvent::Run { id, start, task });
+            self.enqueue(0, SimEvent::Run { id, start, task });
         }
         while let Some(task) = self.process(id).executor.take_woken() {
             let delay = self.task_delay(id, task);
-            self.at(delay, SimEvent::Run { id, start, task });
+            self.enqueue(delay, SimEvent::Run { id, start, task });
         }
         self.schedule_timer(id);
         if self.random.chance(20) {
@@ -44,7 +44,7 @@ impl<M: Simulated> World<'_, M> {
         {
             process.wake_at = Some(at);
             let start = process.start;
-            self.at(
+            self.enqueue(
                 at.saturating_sub(self.now).max(1),
                 SimEvent::Wake { id, start },
             );

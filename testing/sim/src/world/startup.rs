@@ -26,8 +26,8 @@ impl<M: Simulated> World<'_, M> {
     /// Starts the initial members, the clients and the operator.
     pub(crate) fn start_all(&mut self) {
         self.start_initial_members();
-        self.at(MILLI, SimEvent::Query);
-        self.at(MILLI, SimEvent::Supervise);
+        self.enqueue(MILLI, SimEvent::Request);
+        self.enqueue(MILLI, SimEvent::Supervise);
     }
 
     /// Starts a process on this host, unless it has one.
@@ -171,7 +171,7 @@ impl<M: Simulated> World<'_, M> {
             self.found_corruption(id, &text, false);
         } else if is_misplaced && self.faults.allows(Fault::Members) {
             self.log_event(format!("{id} refuses to start: {text}"));
-            self.down(id);
+            self.restart_later(id);
         } else if self.disks.is_none() || !self.check_refusal(id, error) {
             self.violate("restart", format!("replica {id} failed to start: {text}"));
             self.host(id).last_error = text;
@@ -211,7 +211,7 @@ impl<M: Simulated> World<'_, M> {
         };
         let mut machine = Probe::new(machine, host.disk.clone(), incarnation, self.ledger.clone());
         if is_in_memory && host.setup.stored_every > 0 {
-            machine = machine.kept(&host.setup)?;
+            machine = machine.with_store(&host.setup)?;
         } else if is_in_memory && self.imports(id) && id == 1 {
             // An application with an in-memory state loads the data to import at every start.
             machine.preload(&self.bootstrap.command)?;

@@ -110,7 +110,7 @@ impl<M: Simulated> World<'_, M> {
         for point in points {
             self.reach(point);
             let after = self.random.between(MILLI, 100 * MILLI);
-            self.at(after, SimEvent::Interrupt(id));
+            self.enqueue(after, SimEvent::Interrupt(id));
         }
     }
 
@@ -124,12 +124,12 @@ impl<M: Simulated> World<'_, M> {
             None => {
                 self.reach("leader elected");
                 self.log_event(format!("{id} becomes leader of term {term}"));
-                if self.now < self.faults.strand_until {
+                if self.now < self.faults.isolate_leaders_until {
                     let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
                     let after = self.random.below(most);
-                    self.at(after, SimEvent::Strand(id));
+                    self.enqueue(after, SimEvent::IsolateLeader(id));
                 }
-                self.rush_to(id);
+                self.schedule_request_burst(id);
             }
         }
     }

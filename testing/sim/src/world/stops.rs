@@ -58,7 +58,7 @@ impl<M: Simulated> World<'_, M> {
                 self.reach("graceful shutdown completed");
                 self.log_event(format!("{id} has shut down"));
                 self.hosts[&id].disk.survive_kill();
-                self.down(id);
+                self.restart_later(id);
             }
             // The reason has already been checked.
             StartError::Stopped(_) if was_member => return,
@@ -68,7 +68,7 @@ impl<M: Simulated> World<'_, M> {
         }
         // The shutdown may have outlasted the restart at the end of the fault phase.
         if !self.faults.are_active {
-            self.at(MILLI, SimEvent::Start(id));
+            self.enqueue(MILLI, SimEvent::Start(id));
         }
     }
 
@@ -139,7 +139,7 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn stop_after_disk_failure(&mut self, id: u64, error: &str) {
         self.reach("replica stopped by a disk failure");
         self.log_event(format!("{id} stops: {error}"));
-        self.down(id);
+        self.restart_later(id);
         self.note_fault();
         let disk = &self.hosts[&id].disk;
         if disk.has_lost_power() {
@@ -150,11 +150,11 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Ends the process of a host, and restarts it later.
-    pub(crate) fn down(&mut self, id: u64) {
+    pub(crate) fn restart_later(&mut self, id: u64) {
         self.host(id).halt();
         let (environment, random) = (self.environment, &mut self.random);
         let after = environment.some(random, MILLI, environment.down_max);
-        self.at(after, SimEvent::Start(id));
+        self.enqueue(after, SimEvent::Start(id));
     }
 }
 

@@ -16,15 +16,16 @@ use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
     /// Schedules a burst of requests from clients that were waiting for a leader.
-    pub(super) fn rush_to(&mut self, id: u64) {
+    pub(super) fn schedule_request_burst(&mut self, id: u64) {
         let clients = u64::from(self.faults.are_active) * self.random.below(4);
         for _ in 0..clients {
             let after = self.random.below(5 * MILLI);
-            self.at(after, SimEvent::Rush(id));
+            self.enqueue(after, SimEvent::RequestTo(id));
         }
     }
 
-    /// Occasionally pauses this replica if `sends` starts a read confirmation round.
+    /// Occasionally pauses this replica if `sends` starts a read confirmation round. The delayed
+    /// replies must not confirm later reads, because another leader may be elected in the meantime.
     pub(super) fn pause_in_round(&mut self, id: u64, sends: &[Message]) {
         let rounds = sends.iter().filter_map(|message| match &message.body {
             Body::Heartbeat(heartbeat) => Some(heartbeat.stamp.round),
@@ -34,23 +35,23 @@ impl<M: Simulated> World<'_, M> {
         let host = self.hosts.get_mut(&id).expect("replica should be running");
         let begins = round > host.read_round;
         host.read_round = host.read_round.max(round);
-        let matches_directory = self.faults.may_inject(Fault::Pause);
-        if !begins || !matches_directory || !self.random.chance(10) {
+        let may_pause = self.faults.may_inject(Fault::Pause);
+        if !begins || !may_pause || !self.random.chance(10) {
             return;
         }
         self.log_event(format!("{id} is paused during a read confirmation round"));
         self.stall(id).is_paused = true;
         let timeout = self.election_nanos();
         let end = self.random.between(3, 6) * timeout;
-        self.at(end, SimEvent::Repair(id));
-        self.at(
+        self.enqueue(end, SimEvent::EndFaults(id));
+        self.enqueue(
             end - timeout,
-            SimEvent::ReadOn {
+            SimEvent::RequestUntil {
                 id,
                 until: self.now + end,
             },
         );
-        self.at(end - 1, SimEvent::EndOfPause(id));
+        self.enqueue(end - 1, SimEvent::EndOfPause(id));
     }
 
     /// Records a coverage point if another leader committed entries during the pause.
@@ -76,11 +77,11 @@ impl<M: Simulated> World<'_, M> {
         self.faults.endangered_change = version;
         let most = self.random.pick(&[MILLI, 5 * MILLI, 20 * MILLI]);
         let after = self.random.below(most);
-        self.at(after, SimEvent::TearChange(leader));
+        self.enqueue(after, SimEvent::PartitionDuringChange(leader));
     }
 
     /// Partitions the cluster if the change is still in progress.
-    pub(crate) fn tear_change(&mut self, leader: u64) {
+    pub(crate) fn partition_during_change(&mut self, leader: u64) {
         let running = self.hosts[&leader].running.as_ref();
         let raft = running.map(|replica| replica.raft());
         let Some(raft) =
@@ -95,12 +96,12 @@ impl<M: Simulated> World<'_, M> {
             "{ours:?} are partitioned from the others during a membership change"
         ));
         let after = self.random.between(50 * MILLI, 3 * SECOND);
-        self.part(&ours, after);
-        self.at(after - 1, SimEvent::EndOfTear { leader, committed });
+        self.partition(&ours, after);
+        self.enqueue(after - 1, SimEvent::EndOfPartition { leader, committed });
     }
 
     /// Records a coverage point if the other side committed entries during the partition.
-    pub(crate) fn end_of_tear(&mut self, leader: u64, committed: u64) {
+    pub(crate) fn end_of_partition(&mut self, leader: u64, committed: u64) {
         let running = self.hosts[&leader].running.as_ref();
         let ours = running.map_or(committed, |replica| replica.raft().committed());
         if ours == committed && self.checks.committed() > committed {
@@ -109,7 +110,8 @@ impl<M: Simulated> World<'_, M> {
     }
 }
 
-/// Picks the replicas on the leader's side.
+/// Picks the replicas on the leader's side: only the leader, or a majority of the old or the new
+/// voters.
 fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u64> {
     let votes = |member: &Member| member.role == Some(Role::Voter);
     let will_vote = |member: &Member| member.next_role == Some(Role::Voter);

@@ -74,8 +74,13 @@ impl<M: Simulated> World<'_, M> {
 
     fn has_files(&self, id: u64, dir: &str) -> bool {
         let paths = self.hosts[&id].disk.paths();
-        let is_final = |path: &&std::path::PathBuf| path.extension().is_none_or(|it| it != "tmp");
-        paths.iter().filter(is_final).any(|it| it.starts_with(dir))
+        let is_final = |path: &&std::path::PathBuf| {
+            path.extension().is_none_or(|extension| extension != "tmp")
+        };
+        paths
+            .iter()
+            .filter(is_final)
+            .any(|path| path.starts_with(dir))
     }
 
     /// Records a fault, after which the cluster may stop committing.
@@ -212,10 +217,15 @@ impl<M: Simulated> World<'_, M> {
         if self.has_files(id, OLD_DATA_DIR) {
             return;
         }
-        let is_kept = self.hosts[&id].disk.paths().iter().any(|it| is_kept(it));
+        let is_kept = self.hosts[&id]
+            .disk
+            .paths()
+            .iter()
+            .any(|path| is_kept(path));
         let unmounted = disks.unmounted.iter().map(|(volume, _)| volume);
         let mut volumes = disks.mounted.values().chain(unmounted);
-        let has_copy = aside == 0 || volumes.any(|it| !it.is_foreign && it.held >= aside);
+        let has_copy =
+            aside == 0 || volumes.any(|volume| !volume.is_foreign && volume.held >= aside);
         if !is_kept && !has_copy {
             let text = format!("{id} deleted the last copy of the entries up to {aside}");
             self.violate("intact copies are kept", text);

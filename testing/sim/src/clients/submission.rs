@@ -12,7 +12,7 @@ use crate::state_machine::ledger::{Incarnation, Ledger};
 
 /// The state of a replica at the time a command was submitted to it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Call {
+pub(crate) struct Submission {
     pub(crate) incarnation: Incarnation,
     /// The time on the replica's monotonic clock.
     pub(crate) at: u64,
@@ -30,8 +30,8 @@ pub(crate) struct Call {
     pub(crate) is_lagging: bool,
 }
 
-impl Call {
-    /// Returns this call with a different timeout.
+impl Submission {
+    /// Returns this submission with a different timeout.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -42,22 +42,22 @@ impl Call {
     }
 }
 
-/// Checks that each replica's commands were applied in submission order. `calls` is keyed by tag,
+/// Checks that each replica's commands were applied in submission order. `submissions` is keyed by tag,
 /// and tags increase over time.
-pub(super) fn check_order(calls: &BTreeMap<u64, Call>, ledger: &mut Ledger) {
+pub(super) fn check_order(submissions: &BTreeMap<u64, Submission>, ledger: &mut Ledger) {
     let mut last = BTreeMap::new();
-    for (&tag, call) in calls {
+    for (&tag, submission) in submissions {
         let Some((at, _)) = ledger.find(tag) else {
             continue;
         };
         if let Some((before, _)) = last
-            .insert(call.incarnation, (tag, at))
+            .insert(submission.incarnation, (tag, at))
             .filter(|(_, earlier_at)| *earlier_at > at)
         {
             let (first, second) = (ledger.show(before), ledger.show(tag));
             let text = format!(
                 "{} received {first} before {second}, but they were applied in reverse order",
-                call.incarnation
+                submission.incarnation
             );
             ledger.violate("command order", text);
         }
