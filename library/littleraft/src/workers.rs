@@ -33,7 +33,7 @@ pub(crate) enum Report {
     SnapshotVerified(u64),
     /// The reply to a snapshot chunk from this sender.
     ChunkHandled(MemberId, Box<SnapshotMeta>, InstallSnapshotReply),
-    /// Old data is corrupt, without which the member can keep serving.
+    /// Data that only other members need is corrupt, so this member can keep serving.
     Unreadable(Corruption),
     /// The member must stop, but may first transfer leadership.
     Stop(StopReason),

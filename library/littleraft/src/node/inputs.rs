@@ -173,7 +173,7 @@ impl<M: RawStateMachine> Node<'_, M> {
     fn leader_changed(&mut self, core: &mut Core) {
         self.leader_timers.restart(core);
         self.peers.leader_changed(core);
-        self.proposals.leader_changed();
+        self.proposals.reset_backoff();
         self.queries.repeat(core);
     }
 }

@@ -134,6 +134,7 @@ impl<M: RawStateMachine> Node<'_, M> {
                 (Event::Raft(RaftEvent::FollowerMatched(_)), _) => {
                     self.leader_timers.member_returned(core)
                 }
+                // The new membership may also complete a repair.
                 (Event::Members(_), Some(member_file)) => member_file.send(()),
                 _ => {}
             }

@@ -32,7 +32,7 @@ impl Peers {
             // An admitted joiner may discard its data, which a witness cannot replace.
             JoinOutcome::Rejected(JoinRejection::NoLeader)
         } else if raft.state() == State::Leader {
-            JoinOutcome::Rejected(self.admit(core, joiner, request))
+            JoinOutcome::Rejected(self.begin_admission(core, joiner, request))
         } else if raft.leader().is_some() {
             // Only a forwarded request names a recipient, and it is not forwarded again.
             forward_to = raft.leader().filter(|_| message.to.directory_id == 0);
@@ -54,7 +54,12 @@ impl Peers {
     }
 
     /// Starts to add the joiner if possible, and returns why it is not a member yet.
-    fn admit(&mut self, core: &mut Core, joiner: MemberId, request: &JoinRequest) -> JoinRejection {
+    fn begin_admission(
+        &mut self,
+        core: &mut Core,
+        joiner: MemberId,
+        request: &JoinRequest,
+    ) -> JoinRejection {
         let membership = core.raft.membership();
         if membership.contains(joiner) {
             return JoinRejection::InProgress;
@@ -105,7 +110,8 @@ pub(crate) fn plan_change(
         return Err(JoinRejection::NotListed);
     }
     // An operator who has added a member has consented to it, as in etcd.
-    let is_expected = request.may_add && at_address.is_some_and(|it| it.directory_id.is_none());
+    let is_expected =
+        request.may_add && at_address.is_some_and(|member| member.directory_id.is_none());
     if request
         .token_hash
         .is_some_and(|hash| hash != membership.token_hash)

@@ -1,13 +1,17 @@
-//! The files of a repair: the quarantined data, and the member file.
+//! Self-healing: a replica with a corrupt log, snapshot or state joins its cluster again.
 //!
-//! Corruption fails the start or stops the member, and `Lifecycle::live` then begins the repair. If
-//! only data for other members is unreadable, the member first waits until the cluster can spare it.
-//!
-//! A replica with a corrupt log, snapshot or state joins its cluster again with a new directory id.
-//! Only once a leader has committed that does it move its data aside (`quarantine.rs`), because
-//! such a leader has all committed entries. It deletes that data when it has regained its role
-//! (`writer.rs`), or earlier if the disk has no room for two copies. The member file supplies the
-//! cluster and the addresses that the corrupt log cannot (`member_file.rs`).
+//! 1. Corruption fails the start, or stops the member. If only data for other members is
+//!    unreadable, the member first keeps serving until the others form a majority.
+//! 2. `Lifecycle::live` calls `repair` (`lifecycle/repairing.rs`), which asks to join with a new
+//!    directory id. It repeats that request like any new replica (`lifecycle/joining.rs`). The member
+//!    file supplies the cluster and the addresses that the corrupt log cannot.
+//! 3. The leader adds the new directory as a learner (`peers/admission.rs`).
+//! 4. Only once that is committed does the replica move its data aside (`quarantine.rs`), because
+//!    such a leader has all committed entries. It then starts again, empty.
+//! 5. When it has caught up, the new directory takes the role of the old one (the core's
+//!    `thesis/membership/replacement.rs`).
+//! 6. The replica deletes the old data (`writer.rs`). It does so earlier if the disk has no room for
+//!    two copies.
 //!
 //! The only local remedy is to drop a corrupt log prefix that the state covers (`local.rs`). A
 //! diverged state is never repaired, because that would hide a bug in `apply`.

@@ -96,8 +96,8 @@ impl Repairer {
     }
 
     /// Enforces the daily limit, and returns the rest of the backoff after the previous repair.
-    /// With the default limit, that is 7 seconds after the first repair and 27 seconds after the
-    /// second.
+    /// With a limit of three, which is the default of `Config`, that is 7 seconds after the first
+    /// repair and 27 seconds after the second.
     pub(crate) fn check_rate(
         &self,
         file: &MemberFile,

@@ -303,7 +303,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Resets the backoff and the window, which only applied to the previous leader. Its attempts
     /// are only repeated once the new leader has [committed](Self::committed) an entry.
-    pub(crate) fn leader_changed(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         (self.retry_at, self.window) = (0, usize::MAX);
     }
 

@@ -1,8 +1,9 @@
 //! Snapshot transfers (Raft §7) and log compaction.
 //!
 //! The leader runs one procedure per transfer (`send.rs`). A worker of the follower stores the
-//! chunks (`receive.rs`), and reports each one to the Raft loop. After the last one, the core
-//! outputs `install`, for which the loop has the applier restore the state, and resets the log.
+//! chunks (`receive.rs`), and reports each one to the Raft loop as `Report::ChunkHandled`. After the
+//! last one, the loop passes `Input::SnapshotStored` to the core. That outputs `install`, for which
+//! the loop has the applier restore the state, and resets the log.
 
 mod compaction;
 pub(crate) mod receive;

@@ -1,4 +1,5 @@
-//! Stores an incoming snapshot in a file, or streams it to the state machine's [`Stager`].
+//! Stores an incoming snapshot in a file, or streams it to the state machine's [`Stager`], with
+//! which a durable state machine avoids writing a large snapshot twice.
 //!
 //! For staged data, the file is a small placeholder with the sessions and the stager's name for the
 //! data. It is durable before the log is reset, so the installation stays atomic. It is never sent to

@@ -8,8 +8,9 @@
 //! ```
 //!
 //! Each reply carries the offset of the next chunk, regardless of what was sent before, so a
-//! follower can resume a transfer even after a restart. If no reply arrives within an election
-//! timeout, a probe follows, because a duplicate chunk would delay the next one on a slow link.
+//! follower that stores the chunks in a file can resume even after a restart. If no reply arrives
+//! within an election timeout, a probe follows, because a duplicate chunk would delay the next one
+//! on a slow link.
 
 use std::cell::Cell;
 use std::io;
