@@ -419,7 +419,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// cannot be repaired.
     ///
     /// `check` runs on the apply thread and inspects the current state machine, so a late report
-    /// about a state that has since been replaced has no effect. It usually repeats the read.
+    /// about a state that has since been replaced has no effect. It usually repeats the read. An
+    /// overloaded replica drops the report.
     pub fn report_corruption(&self, check: impl FnOnce(&M) -> io::Result<()> + Send + 'static) {
         let call = |applier: &mut Applier<M>| match contain_panic("check", || {
             check(&applier.state.machine)
@@ -429,10 +430,15 @@ impl<M: RawStateMachine> Replica<M> {
             }
             _ => Ok(()),
         };
-        self.handle
-            .requests
-            .applier()
-            .send(ApplyWork::Call(None, Box::new(call)));
+        drop(self.handle.requests.local(|responder: Responder<(), _>| {
+            ApplyWork::Call(
+                None,
+                Box::new(|applier| {
+                    let _permit = responder;
+                    call(applier)
+                }),
+            )
+        }));
     }
 
     /// Returns whether the replica has stopped serving requests because of a repair.

@@ -1,4 +1,7 @@
-//! The limits on pending reads and leader queries.
+//! The limits on pending reads, leader queries and reports of corruption.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
@@ -45,4 +48,23 @@ fn piled_up_reads_do_not_block_a_leadership_transfer() {
     while !replica.read_stale(|_| ()).is_ready() {}
     let transfer = replica.transfer_leadership(Some(id(follower)));
     assert_eq!(cluster.wait(transfer), Ok(id(follower)));
+}
+
+#[test]
+fn corruption_reports_beyond_the_limit_are_dropped() {
+    let mut node = <Node>::scripted(60 * SECOND);
+    let checks = Arc::new(AtomicUsize::new(0));
+    let report = |node: &Node| {
+        let checks = checks.clone();
+        node.replica.report_corruption(move |_| {
+            checks.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        });
+    };
+    (0..=1 << 16).for_each(|_| report(&node));
+    node.run();
+    assert_eq!(checks.swap(0, Ordering::Relaxed), 1 << 16);
+    report(&node);
+    node.run();
+    assert_eq!(checks.load(Ordering::Relaxed), 1);
 }
