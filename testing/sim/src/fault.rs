@@ -268,9 +268,9 @@ impl fmt::Display for Faults {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DataLoss {
     /// This file is corrupted. The replica may not have detected the corruption yet.
-    Corrupted(u64, PathBuf),
+    Undetected(u64, PathBuf),
     /// The replica has detected corruption, and its repair is in progress.
-    Corrupt(u64),
+    Detected(u64),
     /// The replica has restarted empty and has not been promoted to voter yet.
     Repairing(u64),
     /// The replica is waiting to be removed.

@@ -2,9 +2,9 @@
 //! network, disks and clients.
 //!
 //! The same seed always produces the same run. While faults are being injected, each step is
-//! verified by checks that are independent of the library's code. After the fault phase, the
-//! simulator repairs part of the cluster, and then the whole cluster. After each of these repairs,
-//! it checks that the cluster makes progress.
+//! verified by checks that are independent of the library's code. After the fault phase, the faults
+//! end on a majority of the hosts, and then on all of them. Each time, the cluster must make
+//! progress.
 //!
 //! Use [`simulate`] to test your own state machine:
 //!
@@ -26,6 +26,11 @@
 //! littleraft-wal.opt-level = 1
 //! my-crate.opt-level = 1          # the crate with the test
 //! ```
+//!
+//! To read the source, start with `scenarios/mod.rs`, which lists the phases of a run. Then follow
+//! an event through `driver.rs`, `world/scheduling.rs` and `world/steps.rs`. A new random fault
+//! belongs in `fault.rs` and `injection/mod.rs`, and its coverage points in
+//! `simulation/coverage_points.rs`.
 
 mod actors;
 mod batch;

@@ -1,4 +1,4 @@
-//! The clients and the operator, which act on the cluster throughout a run.
+//! The clients and the operator, which act on the cluster throughout a run, and check the results.
 
 pub(crate) mod clients;
 pub(crate) mod commit_watch;

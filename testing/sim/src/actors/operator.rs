@@ -58,7 +58,7 @@ fn initialize_any(world: &mut World<'_, impl Simulated>) {
 fn correct_addresses(world: &mut World<'_, impl Simulated>) {
     let correction = |member: &Member| {
         let actual = world.network.address_of(member.id.0);
-        let matters = world.has_addresses() || world.hosts[&member.id.0].running.is_none();
+        let matters = world.can_move() || world.hosts[&member.id.0].running.is_none();
         (matters && actual != member.address).then_some(Change::SetAddress(member.id, actual))
     };
     let changes = Vec::from_iter(world.checks.members().members.iter().filter_map(correction));

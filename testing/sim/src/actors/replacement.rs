@@ -15,7 +15,7 @@ pub(crate) fn operate(world: &mut World<'_, impl Simulated>) {
     let members = world.members();
     let is_busy = !world.operator.changes.is_empty() || members.is_empty();
     match world.faults.data_loss {
-        None | Some(DataLoss::Corrupted(..) | DataLoss::Corrupt(_) | DataLoss::Repairing(_)) => {
+        None | Some(DataLoss::Undetected(..) | DataLoss::Detected(_) | DataLoss::Repairing(_)) => {
             return;
         }
         _ if is_busy => {}

@@ -39,7 +39,7 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
         let file = path.display();
         world.log_event(format!("{damage:?} at byte {at} of {file} of {id}"));
         world.checks.lose(id);
-        world.faults.data_loss = Some(DataLoss::Corrupted(id, path));
+        world.faults.data_loss = Some(DataLoss::Undetected(id, path));
         if world.random.chance(500) {
             restart_corrupted(world);
         }
@@ -52,7 +52,7 @@ fn corrupt_again(world: &mut World<'_, impl Simulated>, id: u64) {
     world.kill(id);
     world.hosts[&id].disk.lose(MANIFEST.as_ref());
     world.checks.lose(id);
-    world.faults.data_loss = Some(DataLoss::Corrupted(id, MANIFEST.into()));
+    world.faults.data_loss = Some(DataLoss::Undetected(id, MANIFEST.into()));
 }
 
 /// Deletes the snapshots and the state machine's files.
@@ -71,13 +71,13 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
     world.kill(id);
     world.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, MACHINE_DIR]);
     world.checks.lose(id);
-    world.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+    world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
 }
 
 /// Restarts a replica that has a corrupted file. Either the replica must detect the corruption,
 /// or the corruption must not have affected any of its data.
 pub(crate) fn restart_corrupted(world: &mut World<'_, impl Simulated>) {
-    if let Some(DataLoss::Corrupted(id, _)) = world.faults.data_loss {
+    if let Some(DataLoss::Undetected(id, _)) = world.faults.data_loss {
         world.host(id).halt();
         world.hosts[&id].disk.survive_kill();
         world.start(id);

@@ -1,6 +1,6 @@
-//! Scenario: a leader is partitioned while its clients keep sending requests. The old leader's
-//! responses must remain correct after a new leader is elected, and its unreplicated entries must
-//! not disrupt the new leader.
+//! Partitions a leader while its clients keep sending requests. The old leader's responses must
+//! remain correct after a new leader is elected, and its unreplicated entries must not disrupt the
+//! new leader.
 
 use crate::clock::{MICRO, MILLI, SECOND};
 use crate::events::SimEvent;

@@ -1,4 +1,5 @@
-//! Injects random faults during the fault phase.
+//! Injects random faults during the fault phase. Those that depend on the step of a replica are in
+//! `world/triggers.rs`, `world/startup.rs` and `world/delivery.rs`.
 
 pub(crate) mod corruption;
 mod forgery;

@@ -13,9 +13,8 @@ pub(super) const PATIENCE: u64 = 20 * SECOND;
 /// The deadline for the other replicas to commit a command.
 const WITHOUT_NANOS: u64 = 10 * SECOND;
 
-/// Checks that a command is committed within ten times the maximum election timeout. Before
-/// submitting the command, this method waits for earlier operations to finish and for lagging
-/// replicas to catch up.
+/// Waits three seconds for earlier operations, and then checks that a command is committed within
+/// twenty election timeouts. That period starts again whenever a lagging replica makes progress.
 pub(crate) fn commit_again(
     world: &mut World<'_, impl Simulated>,
     healthy: &[u64],

@@ -1,5 +1,5 @@
 //! Scenario: one replica's disk hangs indefinitely. While the disk hangs, the other replicas must
-//! continue to make progress. The operator then kills the affected replica.
+//! continue to make progress. The operator then cuts the power of that host.
 
 use super::commits::commit_without;
 use crate::clock::MILLI;

@@ -21,7 +21,7 @@ use crate::world::World;
 /// The time for which wiped members are observed.
 const LATE: u64 = 5 * SECOND;
 
-/// In some runs, makes all replicas except one lose data.
+/// In some runs, makes so many replicas lose data that only one complete copy remains.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let kinds = [Fault::OlderCopy, Fault::WipedMajority];
     let kinds = kinds

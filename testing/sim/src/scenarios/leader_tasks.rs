@@ -24,6 +24,6 @@ pub(super) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Resu
         Some(tasks) => tasks.left(),
     };
     left.into_iter()
-        .for_each(|text| world.violate("duties", text));
+        .for_each(|text| world.violate("leader tasks", text));
     world.check()
 }

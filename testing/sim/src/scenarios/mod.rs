@@ -1,11 +1,12 @@
 //! A run of the default mode: random faults, and then scenarios on the settled cluster.
 //!
 //! A scenario stages a sequence of faults that would rarely occur at random. It does nothing if the
-//! run does not allow its faults, or if the cluster has the wrong shape.
+//! run does not allow its main fault, or if the cluster has the wrong shape.
 
 pub(crate) mod commits;
 mod failover;
 mod healthy_leader;
+mod healthy_majority;
 mod hung_disk;
 mod id_reuse;
 mod join_beside_fault;
@@ -14,7 +15,6 @@ mod last_copy;
 mod late_read;
 mod leader_tasks;
 mod leftover_process;
-mod partial_repair;
 mod promotion;
 mod restored_member;
 mod service;
@@ -36,7 +36,6 @@ use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
-/// Runs the whole simulation.
 pub(crate) fn run(
     world: &mut World<'_, impl Simulated>,
     fault_nanos: u64,
@@ -83,7 +82,7 @@ fn run_fault_phase(
 
 /// Ends the faults on a majority and then on all hosts, after which the cluster must work normally.
 fn check_recovery(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    partial_repair::run(world)?;
+    healthy_majority::run(world)?;
     world.end_all_faults();
     settle(world)?;
     let members = world.members();

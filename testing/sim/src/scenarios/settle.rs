@@ -41,7 +41,7 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
     if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = world.faults.data_loss {
         return format!("replica {id} has not been removed or promoted yet");
     }
-    if let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = world.faults.data_loss {
+    if let Some(DataLoss::Detected(id) | DataLoss::Repairing(id)) = world.faults.data_loss {
         let error = &world.hosts[&id].last_error;
         return format!("replica {id} has not been repaired: {error}");
     }

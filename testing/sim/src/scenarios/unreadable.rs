@@ -40,7 +40,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         "{id} cannot read a snapshot while {down:?} are down"
     ));
     world.checks.lose(id);
-    world.faults.data_loss = Some(DataLoss::Corrupted(id, SNAPSHOTS_DIR.into()));
+    world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
     let corruption = Corruption::State(SNAPSHOTS_DIR.into());
     world.inject(id, |injector| injector.unreadable(corruption));
     run_for(world, 2 * SECOND)?;

@@ -134,13 +134,13 @@ impl<M: Simulated> World<'_, M> {
         timeouts.fold(self.election_nanos(), u64::max)
     }
 
-    pub(crate) fn has_addresses(&self) -> bool {
+    pub(crate) fn can_move(&self) -> bool {
         self.faults.allows(Fault::Move)
     }
 
     /// Returns a member whose address is outdated in the membership of a running member.
     pub(crate) fn misplaced(&self) -> Option<u64> {
-        if !self.has_addresses() {
+        if !self.can_move() {
             return None;
         }
         let members = self.members();
@@ -155,7 +155,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns whether some members may depend on one particular member to find each other.
     pub(crate) fn may_lose_contact(&self) -> bool {
-        self.has_addresses() && (self.members().is_empty() || self.misplaced().is_some())
+        self.can_move() && (self.members().is_empty() || self.misplaced().is_some())
     }
 
     /// Returns whether the cluster can tolerate any failure of `id`.

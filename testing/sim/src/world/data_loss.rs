@@ -19,7 +19,7 @@ impl<M: Simulated> World<'_, M> {
     /// Returns whether a file of this replica is corrupted.
     pub(crate) fn is_corrupted(&self, id: u64) -> bool {
         match self.faults.data_loss {
-            Some(DataLoss::Corrupted(corrupted, _) | DataLoss::Corrupt(corrupted)) => {
+            Some(DataLoss::Undetected(corrupted, _) | DataLoss::Detected(corrupted)) => {
                 corrupted == id
             }
             _ => self.has_bad_volume(id),
@@ -33,12 +33,12 @@ impl<M: Simulated> World<'_, M> {
             path.extension()
                 .is_some_and(|extension| extension == "part")
         };
-        matches!(&self.faults.data_loss, Some(DataLoss::Corrupted(corrupted, path)) if *corrupted == id && has_arrived(path))
+        matches!(&self.faults.data_loss, Some(DataLoss::Undetected(corrupted, path)) if *corrupted == id && has_arrived(path))
     }
 
     /// Replaces the disk with an empty one and restarts the replica.
     pub(crate) fn wipe(&mut self, id: u64) {
-        if let Some(DataLoss::Corrupt(corrupt)) = self.faults.data_loss {
+        if let Some(DataLoss::Detected(corrupt)) = self.faults.data_loss {
             self.reach("corrupted disk wiped before repair");
             return self.wipe_volume(corrupt);
         }
@@ -72,7 +72,7 @@ impl<M: Simulated> World<'_, M> {
         self.kill(id);
         self.hosts[&id].disk.detach(&[LOG_DIR, MACHINE_DIR]);
         self.lose_directory(id);
-        if matches!(self.faults.data_loss, None | Some(DataLoss::Corrupt(_))) {
+        if matches!(self.faults.data_loss, None | Some(DataLoss::Detected(_))) {
             self.faults.data_loss = Some(DataLoss::Repairing(id));
         }
     }
@@ -105,9 +105,9 @@ impl<M: Simulated> World<'_, M> {
     /// Records that a replica has started. If it has kept its log despite the corruption, it must
     /// again have every entry that it acknowledged.
     pub(super) fn note_start(&mut self, id: u64) {
-        let lost_state = DataLoss::Corrupted(id, SNAPSHOTS_DIR.into());
+        let lost_state = DataLoss::Undetected(id, SNAPSHOTS_DIR.into());
         if self.faults.data_loss != Some(lost_state)
-            && self.faults.data_loss != Some(DataLoss::Corrupt(id))
+            && self.faults.data_loss != Some(DataLoss::Detected(id))
         {
             return;
         }
@@ -118,7 +118,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Detects the end of a repair. Called after each step.
     pub(crate) fn poll_repair(&mut self) {
-        let Some(DataLoss::Corrupt(id) | DataLoss::Repairing(id)) = self.faults.data_loss else {
+        let Some(DataLoss::Detected(id) | DataLoss::Repairing(id)) = self.faults.data_loss else {
             return;
         };
         let members = self.checks.members();
@@ -145,7 +145,7 @@ impl<M: Simulated> World<'_, M> {
     /// Handles a replica that has detected corruption. The error must name the corrupted file.
     pub(super) fn found_corruption(&mut self, id: u64, error: &str, is_repairable: bool) {
         let portable = |text: &str| text.replace('\\', "/");
-        if let Some(DataLoss::Corrupted(_, path)) = self.faults.data_loss.clone()
+        if let Some(DataLoss::Undetected(_, path)) = self.faults.data_loss.clone()
             && !portable(error).contains(&portable(&self.known_as(id, &path).to_string_lossy()))
         {
             let text = format!(
@@ -162,7 +162,7 @@ impl<M: Simulated> World<'_, M> {
         if !is_repairable || !self.hosts[&id].setup.heals {
             self.leave_to_operator(id);
         } else if self.disks.is_none() {
-            self.faults.data_loss = Some(DataLoss::Corrupt(id));
+            self.faults.data_loss = Some(DataLoss::Detected(id));
         }
     }
 

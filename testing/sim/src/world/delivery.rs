@@ -27,7 +27,7 @@ impl<M: Simulated> World<'_, M> {
     /// replica is an alias for its host, so that wrong ones can be recorded freely.
     fn recipient(&self, address: &str, message: &Message) -> Option<u64> {
         let named = message.to.replica.0;
-        if named != 0 && !self.has_addresses() {
+        if named != 0 && !self.can_move() {
             return Some(named);
         }
         self.network.host_at(address)

@@ -14,7 +14,7 @@ use crate::host::stall::Stall;
 use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
-    /// Injects a fault that lasts until it is explicitly repaired.
+    /// Injects a fault that lasts until [`end_faults`](Self::end_faults), or until a restart.
     pub(crate) fn inject_lasting_fault(&mut self, id: u64, kind: Fault) {
         match kind {
             Fault::Pause => self.stall(id).is_paused = true,
@@ -30,7 +30,8 @@ impl<M: Simulated> World<'_, M> {
                 let others = self.hosts.keys().copied();
                 self.network.cut.extend(others.map(|other| (other, id)));
             }
-            _ => self.network.separate(id, self.hosts.keys().copied()),
+            Fault::Isolated => self.network.separate(id, self.hosts.keys().copied()),
+            _ => unreachable!("{kind:?} should not be a lasting fault"),
         }
     }
 
