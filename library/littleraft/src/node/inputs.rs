@@ -170,6 +170,8 @@ impl<M: RawStateMachine> Node<'_, M> {
         self.reads.send(core);
     }
 
+    /// Commands are not sent again yet, because the old leader may have replicated them. See
+    /// `Proposals::committed`.
     fn leader_changed(&mut self, core: &mut Core) {
         self.leader_timers.restart(core);
         self.peers.leader_changed(core);

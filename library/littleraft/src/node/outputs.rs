@@ -69,7 +69,7 @@ impl<M: RawStateMachine> Node<'_, M> {
         let stop_reason = outputs.events.iter().find_map(stop_reason);
         self.report_events(core, outputs.events);
         self.complete_requests(core, outputs.answers);
-        self.repair_if_possible();
+        self.stop_for_repair();
         core.is_removed = stop_reason == Some(StopReason::Removed);
         stop_reason.map_or(Ok(()), Err)
     }
@@ -160,8 +160,8 @@ impl<M: RawStateMachine> Node<'_, M> {
         }
     }
 
-    /// A repair takes this replica out of service, so old data waits until the cluster can spare it.
-    fn repair_if_possible(&mut self) {
+    /// Stops a member that has unreadable data, once the cluster can spare it during the repair.
+    fn stop_for_repair(&mut self) {
         let is_self_healing = self.member_file_updates.is_some();
         let may_repair = is_self_healing && self.peers.others_form_majority;
         if let Some(corruption) = self.unreadable.take_if(|_| may_repair) {

@@ -32,6 +32,7 @@ impl Peers {
             // An admitted joiner may discard its data, which a witness cannot replace.
             JoinOutcome::Rejected(JoinRejection::NoLeader)
         } else if raft.state() == State::Leader {
+            // Even if all goes well, the reply is `InProgress` until the change is committed.
             JoinOutcome::Rejected(self.begin_admission(core, joiner, request))
         } else if raft.leader().is_some() {
             // Only a forwarded request names a recipient, and it is not forwarded again.

@@ -1,7 +1,8 @@
 //! Self-healing: a replica with a corrupt log, snapshot or state joins its cluster again.
 //!
 //! 1. Corruption fails the start, or stops the member. If only data for other members is
-//!    unreadable, the member first keeps serving until the others form a majority.
+//!    unreadable, the member first keeps serving until the others form a majority
+//!    (`Node::stop_for_repair`).
 //! 2. `Lifecycle::live` calls `repair` (`lifecycle/repairing.rs`), which asks to join with a new
 //!    directory id. It repeats that request like any new replica (`lifecycle/joining.rs`). The member
 //!    file supplies the cluster and the addresses that the corrupt log cannot.
@@ -10,8 +11,8 @@
 //!    such a leader has all committed entries. It then starts again, empty.
 //! 5. When it has caught up, the new directory takes the role of the old one (the core's
 //!    `thesis/membership/replacement.rs`).
-//! 6. The replica deletes the old data (`writer.rs`). It does so earlier if the disk has no room for
-//!    two copies.
+//! 6. The replica deletes the old data (`writer.rs`). `quarantine.rs` does so at once if the disk has
+//!    no room for two copies.
 //!
 //! The only local remedy is to drop a corrupt log prefix that the state covers (`local.rs`). A
 //! diverged state is never repaired, because that would hide a bug in `apply`.

@@ -1,9 +1,10 @@
 //! Snapshot transfers (Raft §7) and log compaction.
 //!
-//! The leader runs one procedure per transfer (`send.rs`). A worker of the follower stores the
-//! chunks (`receive.rs`), and reports each one to the Raft loop as `Report::ChunkHandled`. After the
-//! last one, the loop passes `Input::SnapshotStored` to the core. That outputs `install`, for which
-//! the loop has the applier restore the state, and resets the log.
+//! After each step, `start_transfers` starts a procedure (`send.rs`) for each follower whose next
+//! entries the leader has compacted. A worker of the follower stores the chunks (`receive.rs`), and
+//! reports each one to the Raft loop as `Report::ChunkHandled`. After the last one, the loop passes
+//! `Input::SnapshotStored` to the core. That outputs `install`, for which the loop has the applier
+//! restore the state, and resets the log.
 
 mod compaction;
 pub(crate) mod receive;
