@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use littleraft_testing::internal::random::Random;
+
 use crate::checks::Checks;
-use crate::random::Random;
 
 /// The source of the initial members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

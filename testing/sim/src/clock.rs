@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use littleraft_core::Leases;
-
-use crate::random::Random;
+use littleraft_testing::internal::random::Random;
 
 /// Durations in nanoseconds.
 pub(crate) const MICRO: u64 = 1_000;

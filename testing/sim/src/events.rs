@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use littleraft::transport::Message;
-
-use crate::executor::TaskId;
+use littleraft_testing::internal::executor::TaskId;
 
 /// A scheduled event.
 pub(crate) enum SimEvent {

@@ -3,9 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use littleraft_core::Message;
+use littleraft_testing::internal::random::{hash, mix};
 
 use crate::clock::MILLI;
-use crate::random::{hash, mix};
 
 const HIGHLIGHTS_SHOWN: usize = 60;
 

@@ -33,41 +33,40 @@
 //! `simulation/coverage_points.rs`.
 
 mod actors;
+mod addresses;
 mod batch;
 mod bootstrap;
 mod checks;
 mod clients;
 mod clock;
+mod corruption;
 mod coverage;
-mod disk;
 mod disk_faults;
 mod driver;
 mod events;
-mod executor;
 mod fault;
 mod histogram;
 mod host;
 mod injection;
 mod journal;
-mod network;
 mod operator;
-mod random;
 #[cfg(test)]
 mod real_threads;
 mod report;
 mod scenarios;
 mod settings;
 mod simulation;
+mod slow_links;
 mod state_machine;
 mod volumes;
 mod world;
 
 pub use batch::in_order;
 pub use coverage::Coverage;
-pub use disk::SimDisk;
 pub use fault::Faults;
 pub use histogram::Histogram;
 pub use host::leader_tasks::LeaderTasks;
+pub use littleraft_testing::internal::disk::SimDisk;
 pub use report::{Report, Violation};
 pub use settings::Options;
 pub use simulation::runs::Simulation;

@@ -12,10 +12,10 @@ use littleraft::config::Config;
 use littleraft::error::ProposeError;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Pending, Replica};
+use littleraft_testing::internal::disk::{Failure, SimDisk};
+use littleraft_testing::internal::random::Random;
 
-use crate::disk::{Failure, SimDisk};
 use crate::histogram::Histogram;
-use crate::random::Random;
 
 /// The number of concurrent commands.
 const UNDER_WAY: usize = 64;

@@ -57,7 +57,7 @@ fn initialize_any(world: &mut World<'_, impl Simulated>) {
 /// wrong one matters only to a member that may have to rejoin.
 fn correct_addresses(world: &mut World<'_, impl Simulated>) {
     let correction = |member: &Member| {
-        let actual = world.network.address_of(member.id.0);
+        let actual = world.addresses.address_of(member.id.0);
         let matters = world.can_move() || world.hosts[&member.id.0].running.is_none();
         (matters && actual != member.address).then_some(Change::SetAddress(member.id, actual))
     };
@@ -76,7 +76,7 @@ fn correct_addresses(world: &mut World<'_, impl Simulated>) {
 fn is_blocked_by_import(world: &World<'_, impl Simulated>, id: u64) -> bool {
     let is_reachable = |peer: &Member| {
         world.checks.members().member(peer.id).is_some()
-            && world.network.address_of(peer.id.0) == peer.address
+            && world.addresses.address_of(peer.id.0) == peer.address
             && !world.network.cut.contains(&(id, peer.id.0))
     };
     // In the disk-fault mode, no initial member moves or is removed.

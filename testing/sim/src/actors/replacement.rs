@@ -2,9 +2,9 @@
 
 use littleraft::membership::ReplicaId;
 use littleraft_core::Change;
+use littleraft_testing::internal::disk::SimDisk;
 
 use crate::clock::MILLI;
-use crate::disk::SimDisk;
 use crate::events::SimEvent;
 use crate::fault::{DataLoss, Fault};
 use crate::state_machine::Simulated;

@@ -7,10 +7,10 @@ use bytes::BytesMut;
 use littleraft::raw::LogId;
 use littleraft::status::State;
 use littleraft_core::{Codec, Entry, Write};
+use littleraft_testing::internal::random::hash;
 
 use super::Step;
 use super::image::LogImage;
-use crate::random::hash;
 use crate::report::{Violation, ensure};
 
 #[derive(Debug, Default)]

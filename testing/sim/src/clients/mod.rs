@@ -13,11 +13,11 @@ use littleraft::raw::{Bytes, RawStateMachine};
 use littleraft::request::{Committed, ProposeOptions, RequestId, Session};
 use littleraft::{Pending, Replica};
 use littleraft_core::Codec;
+use littleraft_testing::internal::random::Random;
 
 use self::history::History;
 use self::reads::Read;
 use self::submission::{Submission, check_order};
-use crate::random::Random;
 use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::state_machine::ledger::SharedLedger;

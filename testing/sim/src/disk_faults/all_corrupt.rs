@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use littleraft_testing::internal::disk::{MANIFEST, SimDisk};
+
 use super::layout::await_voters;
 use super::volume::stop_host;
 use crate::clock::SECOND;
-use crate::disk::{MANIFEST, SimDisk};
 use crate::driver::run_for;
 use crate::report::Violation;
 use crate::state_machine::Simulated;

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use littleraft_testing::internal::disk::LOG_DIR;
 use littleraft_wal::{OfflineWal, Options};
 
 use super::divergence::end_undetected_divergence;
 use super::volume::{return_volumes, stop_host, wipe_host};
 use crate::clock::{MILLI, SECOND};
-use crate::disk::LOG_DIR;
 use crate::driver::run_for;
 use crate::report::Violation;
 use crate::scenarios::commits::commit_again;

@@ -3,12 +3,13 @@
 use std::fmt::Debug;
 use std::path::PathBuf;
 
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
+
 use super::divergence::diverge;
 use super::volume::{mount, stop_host, take_volume, unmount, wipe_host};
 use crate::bootstrap::Bootstrap;
 use crate::clock::{MILLI, SECOND};
-use crate::disk::corruption::Corruption;
-use crate::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
+use crate::corruption::Corruption;
 use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Faults;

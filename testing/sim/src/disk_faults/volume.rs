@@ -2,8 +2,9 @@
 
 use std::mem;
 
+use littleraft_testing::internal::disk::SimDisk;
+
 use crate::clock::MILLI;
-use crate::disk::SimDisk;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::state_machine::Simulated;

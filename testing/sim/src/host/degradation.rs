@@ -1,8 +1,7 @@
 //! Hosts with slow links, disks or processors.
 
 use littleraft::internal::TaskKind;
-
-use crate::random::Random;
+use littleraft_testing::internal::random::Random;
 
 /// The way in which a host is slow. Times are in nanoseconds.
 #[derive(Clone, Copy, Debug)]

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use littleraft_core::{Fetch, MemberId, Raft, State};
+use littleraft_testing::internal::executor::TaskId;
 
-use crate::executor::TaskId;
 use crate::fault::Fault;
 
 #[derive(Default)]

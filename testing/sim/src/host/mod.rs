@@ -12,6 +12,7 @@ pub(crate) mod stall;
 use std::path::PathBuf;
 
 use littleraft_core::{MemberId, Now};
+use littleraft_testing::internal::disk::SimDisk;
 
 use self::degradation::Degradation;
 use self::process::{Phase, Process};
@@ -19,7 +20,6 @@ use self::running::Running;
 use self::stall::Stall;
 use crate::checks::Durable;
 use crate::clock::Clock;
-use crate::disk::SimDisk;
 use crate::settings::setup::Setup;
 use crate::state_machine::Simulated;
 

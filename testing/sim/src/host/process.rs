@@ -6,16 +6,13 @@ use std::sync::Weak;
 use std::sync::mpsc::Sender;
 
 use littleraft::Replica;
-use littleraft::internal::TaskKind;
 use littleraft::membership::Witness;
 use littleraft::status::Status;
 use littleraft::transport::Inbox;
+use littleraft_testing::internal::executor::Executor;
 
 use super::log_reads::LogReads;
 use super::recorder::Recorder;
-use crate::disk::{Failure, SimDisk};
-use crate::executor::Executor;
-use crate::random::Random;
 use crate::state_machine::Simulated;
 use crate::state_machine::probe::{AppliedIndex, Probe, SharedMachine};
 
@@ -59,20 +56,6 @@ pub(crate) struct Process<M: Simulated> {
     pub(crate) is_applying: bool,
     pub(crate) is_stop_requested: bool,
     pub(crate) log_reads: LogReads,
-}
-
-impl<M: Simulated> Process<M> {
-    /// Crashes the process in the middle of a worker's job, after up to six more disk operations.
-    pub(crate) fn crash(mut self, disk: &SimDisk, random: &mut Random) {
-        disk.fail_after(random.below(6), Failure::Power);
-        let woken = self.executor.woken();
-        let busy = Vec::from_iter(woken.filter(|task| task.kind != TaskKind::Raft));
-        if !busy.is_empty() {
-            let _ = self.executor.poll(random.pick(&busy));
-        }
-        // Prevent destructors from writing.
-        disk.fail_after(0, Failure::Power);
-    }
 }
 
 impl<M: Simulated> AnyReplica<M> {

@@ -1,7 +1,8 @@
 //! Corrupts or deletes the files of one replica.
 
-use crate::disk::corruption::Corruption;
-use crate::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR};
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, MANIFEST, SNAPSHOTS_DIR};
+
+use crate::corruption::Corruption;
 use crate::fault::DataLoss;
 use crate::state_machine::Simulated;
 use crate::world::World;

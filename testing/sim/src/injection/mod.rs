@@ -7,13 +7,14 @@ pub(crate) mod isolated_leader;
 pub(crate) mod quorum_loss;
 mod reconfiguration;
 
+use littleraft_testing::internal::disk::Failure;
+
 use self::corruption::corrupt;
 use self::forgery::forge;
 use self::isolated_leader::schedule_leader_isolation;
 use self::quorum_loss::lose_majority;
 use self::reconfiguration::{change_members, change_timing, join_at, move_to_other_addresses};
 use crate::clock::{HOUR, MILLI, SECOND};
-use crate::disk::Failure;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::state_machine::Simulated;

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use littleraft_testing::internal::disk::{Failure, LOG_DIR};
 use littleraft_tools::recover::{Recovery, RecoveryEnv, recover_cluster_in};
 
-use crate::disk::{Failure, LOG_DIR};
 use crate::state_machine::Simulated;
 use crate::world::World;
 

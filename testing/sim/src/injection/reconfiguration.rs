@@ -5,8 +5,8 @@ use std::time::Duration;
 use littleraft::membership::ReplicaId;
 use littleraft_core::{Change, MemberId, Role};
 
+use crate::addresses::address;
 use crate::fault::Fault;
-use crate::network::address;
 use crate::settings::environment::generate_timing;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -124,7 +124,7 @@ pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id:
     let moving = match world.random.below(3) {
         0 if !others.is_empty() => {
             let other = world.random.pick(&others);
-            world.network.swap_addresses(id, other);
+            world.addresses.swap_addresses(id, other);
             world.reach("two replicas swapped addresses");
             vec![id, other]
         }
@@ -137,7 +137,7 @@ pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id:
     let is_swap = moving.len() == 2 && moving[0] == id;
     for id in moving {
         if !is_swap {
-            world.network.assign_new_address(id);
+            world.addresses.assign_new_address(id);
         }
         world.kill(id);
     }

@@ -5,12 +5,12 @@
 //! serving requests once it detects that the other replicas have diverged, and report the cause.
 
 use littleraft::membership::ReplicaId;
+use littleraft_testing::internal::disk::SimDisk;
 
 use super::commits::{PATIENCE, commit_through, leave_behind};
 use super::restored_member;
 use crate::checks::LogImage;
 use crate::clock::{MILLI, SECOND};
-use crate::disk::SimDisk;
 use crate::driver::run_for;
 use crate::events::SimEvent;
 use crate::fault::Fault;

@@ -76,7 +76,7 @@ fn run_fault_phase(
     run_for(world, fault_nanos)?;
     world.ledger.open().apply_errors = 0;
     world.faults.are_active = false;
-    world.network.links = None;
+    world.slow_links = None;
     Ok(())
 }
 

@@ -6,8 +6,8 @@ use super::settle::leader_of_full_voters;
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
 use crate::fault::Fault;
-use crate::network::links::{Limits, Links, MTU};
 use crate::report::Violation;
+use crate::slow_links::{Limits, Links, MTU};
 use crate::state_machine::Simulated;
 use crate::world::World;
 
@@ -53,8 +53,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
 
 pub(super) fn slow_down_links(world: &mut World<'_, impl Simulated>) -> Limits {
     let limits = world
-        .network
-        .links
+        .slow_links
         .insert(Links::generate(&mut world.random))
         .limits;
     world.log_event(format!("the links slow down: {limits:?}"));
@@ -79,8 +78,7 @@ fn fail_over_slowly(
         Some(fault) => world.inject_lasting_fault(leader, fault),
         None => {
             world
-                .network
-                .links
+                .slow_links
                 .as_mut()
                 .expect("links should be slow")
                 .blackhole = Some(leader);

@@ -3,9 +3,9 @@
 
 use littleraft::internal::Corruption;
 use littleraft::membership::ReplicaId;
+use littleraft_testing::internal::disk::SNAPSHOTS_DIR;
 
 use crate::clock::{MILLI, SECOND};
-use crate::disk::SNAPSHOTS_DIR;
 use crate::driver::run_for;
 use crate::fault::{DataLoss, Fault};
 use crate::report::Violation;

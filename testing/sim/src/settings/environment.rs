@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use littleraft::config::Timing;
 use littleraft_core::Config;
+use littleraft_testing::internal::random::Random;
 
 use crate::clock::{MICRO, MILLI};
-use crate::random::Random;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Environment {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use littleraft::config::{Config, Timing};
 use littleraft_core::{Entry, Leases};
+use littleraft_testing::internal::random::Random;
 
 use self::environment::generate_timing;
 use self::setup::TOKEN;
 use crate::clock::{generate_drift, leases};
 use crate::fault::Faults;
-use crate::random::Random;
 
 /// The possible values for the number of entries between snapshots.
 const SNAPSHOT_ENTRIES: [u64; 5] = [3, 10, 30, 100, 200];

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::checks::SITUATIONS;
+use crate::corruption::Corruption;
 use crate::coverage::Coverage;
-use crate::disk::corruption::Corruption;
 use crate::disk_faults;
 use crate::disk_faults::faults::DiskFault;
 use crate::fault::Fault;

@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::{fmt, io};
 
 use littleraft::raw::RawStateMachine;
+use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::random::Random;
 
 use self::runs::Simulation;
-use crate::disk::SimDisk;
-use crate::random::Random;
 use crate::report::Report;
 use crate::settings::Options;
 

@@ -7,14 +7,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use littleraft::raw::RawStateMachine;
+use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::random::Random;
 
 use super::coverage_points::coverage;
 use super::{Chance, Failed, Passed, repeat};
 use crate::clock::MILLI;
-use crate::disk::SimDisk;
 use crate::fault::Fault;
 use crate::host::leader_tasks::{LeaderTasks, TaskFactory};
-use crate::random::Random;
 use crate::report::{Report, Violation, text_of};
 use crate::settings::Options;
 use crate::world::World;

@@ -12,14 +12,14 @@ use littleraft::raw::{
     Encoding, Kind, LeaderQuery, LibraryState, LogId, RawStateMachine, Stager, fatal,
 };
 use littleraft_core::Codec;
+use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::random::Random;
 use littleraft_wal::Disk;
 
 use super::Simulated;
 use super::ledger::{Applied, Incarnation, SharedLedger};
 use super::staging::SimStager;
 use super::stored::Stored;
-use crate::disk::SimDisk;
-use crate::random::Random;
 use crate::settings::setup::Setup;
 
 /// The tag of a command that is sent to another cluster. The ledger does not record it.

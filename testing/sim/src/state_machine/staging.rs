@@ -6,10 +6,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use littleraft::raw::{LogId, Stager};
+use littleraft_testing::internal::disk::{MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::random::hash;
 use littleraft_wal::Disk;
-
-use crate::disk::{MACHINE_DIR, SimDisk};
-use crate::random::hash;
 
 /// Stores each snapshot in a file whose name contains its index and its checksum.
 #[derive(Clone)]

@@ -8,11 +8,11 @@ use std::path::Path;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use littleraft::raw::{LibraryState, LogId, RawStateMachine, Snapshot as _};
 use littleraft_core::{Codec, DecodeError, codec};
+use littleraft_testing::internal::disk::{MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::random::hash;
 use littleraft_wal::Disk;
 use minicbor::{Decode, Encode};
 
-use crate::disk::{MACHINE_DIR, SimDisk};
-use crate::random::hash;
 use crate::settings::setup::Setup;
 
 const CHECKSUM_BYTES: usize = 8;

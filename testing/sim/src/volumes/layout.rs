@@ -2,8 +2,9 @@
 
 use std::fmt::Debug;
 
+use littleraft_testing::internal::random::Random;
+
 use crate::clock::MILLI;
-use crate::random::Random;
 
 /// The way in which a cluster is built.
 #[derive(Clone, Copy, Debug)]

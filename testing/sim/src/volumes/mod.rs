@@ -6,8 +6,9 @@ pub(crate) mod layout;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
+
 use self::layout::Layout;
-use crate::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
 
 /// The directories on a volume.
 pub(crate) const DIRECTORIES: [&str; 2] = [LOG_DIR, MACHINE_DIR];

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use littleraft::raw::Kind;
+use littleraft_testing::internal::disk::{LOG_DIR, SimDisk};
 use littleraft_tools::recover::RecoveryEnv;
 use littleraft_tools::restore::{Restoration, restore_cluster_in};
 
 use super::World;
 use crate::bootstrap::{InitialState, Members};
 use crate::clock::MILLI;
-use crate::disk::{LOG_DIR, SimDisk};
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::host::process::each;

@@ -149,7 +149,7 @@ impl<M: Simulated> World<'_, M> {
             .filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
         let misplaced =
-            recorded.find(|member| self.network.address_of(member.id.0) != member.address);
+            recorded.find(|member| self.addresses.address_of(member.id.0) != member.address);
         misplaced.map(|member| member.id.0)
     }
 

@@ -6,10 +6,10 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use littleraft::membership::{Membership, ReplicaId};
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR, SimDisk};
 
 use super::World;
 use crate::clock::{MILLI, SECOND};
-use crate::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR, SimDisk};
 use crate::events::SimEvent;
 use crate::fault::DataLoss;
 use crate::settings::setup::Mode;

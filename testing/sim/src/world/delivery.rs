@@ -30,7 +30,7 @@ impl<M: Simulated> World<'_, M> {
         if named != 0 && !self.can_move() {
             return Some(named);
         }
-        self.network.host_at(address)
+        self.addresses.host_at(address)
     }
 
     fn send(&mut self, from: u64, to: u64, address: String, message: Message) {
@@ -50,7 +50,7 @@ impl<M: Simulated> World<'_, M> {
         if is_cut || self.random.chance(environment.loss) {
             return;
         }
-        if let Some(links) = &mut self.network.links {
+        if let Some(links) = &mut self.slow_links {
             if let Some(after) = links.transmit(self.now, (from, to), &message, &mut self.random) {
                 self.enqueue(after, SimEvent::Arrive(to, Box::new(message)));
             }

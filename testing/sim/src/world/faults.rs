@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::mem;
 
 use littleraft_core::{Input, Timing};
+use littleraft_testing::internal::disk::SimDisk;
 
 use super::World;
 use crate::clock::{MILLI, SECOND};
-use crate::disk::SimDisk;
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::host::stall::Stall;
@@ -51,8 +51,8 @@ impl<M: Simulated> World<'_, M> {
     pub(crate) fn crash(&mut self, id: u64) {
         let host = self.hosts.get_mut(&id).expect("replica should exist");
         host.process_at(self.now);
-        if let Some(process) = host.process.take() {
-            process.crash(&host.disk, &mut self.random);
+        if let Some(mut process) = host.process.take() {
+            process.executor.interrupt(&host.disk, &mut self.random);
         }
         host.repair = None;
         if host.running.take().is_some() {
@@ -67,7 +67,7 @@ impl<M: Simulated> World<'_, M> {
         }
         for id in Vec::from_iter(self.running()) {
             let after = self.random.below(10 * MILLI);
-            let address = self.network.address_of(peer);
+            let address = self.addresses.address_of(peer);
             self.enqueue(after, SimEvent::Crashed { id, address });
         }
     }

@@ -9,13 +9,13 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::Event;
 use littleraft::{Builder, Replica};
 use littleraft_core::ReplicaId;
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
+use littleraft_testing::internal::executor::Executor;
 use littleraft_wal::Options;
 
 use super::World;
 use crate::checks::Durable;
 use crate::clock::{Clock, MILLI};
-use crate::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
-use crate::executor::Executor;
 use crate::host::log_reads::LogReads;
 use crate::host::process::{AnyReplica, Phase, Process, each};
 use crate::host::recorder::{Record, Recorder};
@@ -202,7 +202,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns a builder that lacks only the transport.
     fn builder<N: RawStateMachine>(&self, id: u64) -> Builder<N> {
-        let (host, address) = (&self.hosts[&id], self.network.address_of(id));
+        let (host, address) = (&self.hosts[&id], self.addresses.address_of(id));
         let mut builder = Replica::builder(id)
             .address(&address)
             .disk(host.disk.clone())
@@ -265,7 +265,7 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn join_addresses(&self, id: u64) -> Vec<String> {
         let peers = self.hosts[&id].setup.join_at.iter();
-        peers.map(|peer| self.network.address_of(*peer)).collect()
+        peers.map(|peer| self.addresses.address_of(*peer)).collect()
     }
 }
 

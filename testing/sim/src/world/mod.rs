@@ -24,22 +24,24 @@ use std::collections::BTreeMap;
 use std::io;
 
 use littleraft::membership::Member;
+use littleraft_testing::internal::disk::SimDisk;
+use littleraft_testing::internal::network::Network;
+use littleraft_testing::internal::random::Random;
 
+use crate::addresses::{Addresses, address};
 use crate::bootstrap::Bootstrap;
 use crate::checks::Checks;
 use crate::clients::{Clients, max_sessions};
-use crate::disk::SimDisk;
 use crate::events::{EventQueue, SimEvent};
 use crate::fault::{Fault, FaultState};
 use crate::host::Host;
 use crate::host::leader_tasks::TaskFactory;
 use crate::journal::Journal;
-use crate::network::{Network, address};
 use crate::operator::Operator;
-use crate::random::Random;
 use crate::report::{Violation, ensure};
 use crate::settings::environment::Environment;
 use crate::settings::{ClusterSettings, Options};
+use crate::slow_links::Links;
 use crate::state_machine::Simulated;
 use crate::state_machine::ledger::SharedLedger;
 use crate::volumes::Disks;
@@ -75,6 +77,9 @@ pub(crate) struct World<'a, M: Simulated> {
     pub(crate) checks: Checks,
     pub(crate) clients: Clients<M>,
     pub(crate) network: Network,
+    pub(crate) addresses: Addresses,
+    /// Set while the network is slow.
+    pub(crate) slow_links: Option<Links>,
     /// The state of the disk-fault mode, if it is enabled.
     pub(crate) disks: Option<Disks>,
     /// The leader of each term.
@@ -137,6 +142,8 @@ impl<'a, M: Simulated> World<'a, M> {
             checks: Checks::new(options.disks),
             operator: Operator::default(),
             network: Network::default(),
+            addresses: Addresses::default(),
+            slow_links: None,
             disks: layout.map(Disks::new),
             leaders: BTreeMap::new(),
             journal: Journal::new(options.trace),

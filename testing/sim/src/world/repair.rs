@@ -6,9 +6,9 @@ use std::sync::Arc;
 use littleraft::error::StartError;
 use littleraft::internal::{Corruption, MemberFile, Repairer};
 use littleraft_core::{Member, ReplicaId};
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
 
 use super::World;
-use crate::disk::{LOG_DIR, MACHINE_DIR};
 use crate::host::Repair;
 use crate::host::process::Phase;
 use crate::state_machine::Simulated;

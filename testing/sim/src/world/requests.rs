@@ -7,11 +7,11 @@ use littleraft::membership::ReplicaId;
 use littleraft_core::{Change, Member};
 
 use super::World;
+use crate::addresses::address;
 use crate::clients::submission::Submission;
 use crate::clients::{Operation, QUERY};
 use crate::host::process::each;
 use crate::host::running::Running;
-use crate::network::address;
 use crate::operator::PendingChange;
 use crate::state_machine::Simulated;
 use crate::state_machine::ledger::Incarnation;

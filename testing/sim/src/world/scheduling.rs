@@ -3,11 +3,11 @@
 use std::mem;
 
 use littleraft::internal::TaskKind;
+use littleraft_testing::internal::executor::TaskId;
 
 use super::World;
 use crate::clock::{MICRO, MILLI};
 use crate::events::SimEvent;
-use crate::executor::TaskId;
 use crate::host::process::Phase;
 use crate::host::recorder::Record;
 use crate::state_machine::Simulated;

@@ -7,12 +7,12 @@ use littleraft::internal::{Corruption, Injector, persisted_meta};
 use littleraft::raw::Kind;
 use littleraft_core::join::JoinRejection;
 use littleraft_core::{Raft, SnapshotMeta};
+use littleraft_testing::internal::disk::Failure;
+use littleraft_testing::internal::executor::TaskId;
 
 use super::World;
 use crate::clock::MILLI;
-use crate::disk::Failure;
 use crate::events::SimEvent;
-use crate::executor::TaskId;
 use crate::fault::Fault;
 use crate::host::process::Phase;
 use crate::host::recorder::Record;

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use littleraft::membership::{Member, Membership, Role};
 use littleraft::transport::Message;
 use littleraft_core::message::Body;
+use littleraft_testing::internal::random::Random;
 
 use super::World;
 use crate::clock::{MILLI, SECOND};
 use crate::events::SimEvent;
 use crate::fault::Fault;
-use crate::random::Random;
 use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use littleraft::error::{StartError, StopReason};
 use littleraft_core::MemberId;
+use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
 use littleraft_wal::Disk;
 
 use super::World;
-use crate::disk::{LOG_DIR, MACHINE_DIR};
 use crate::state_machine::Simulated;
 use crate::state_machine::probe::DIVERGENCE_FILE;
 use crate::volumes::{CommitWatch, Disks, Volume};

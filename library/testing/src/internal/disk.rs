@@ -4,30 +4,31 @@
 //! remains readable but is lost at the next power failure. A file name is durable only after its
 //! directory has been synced. Any operation can fail, and the disk can fill up.
 
-pub(crate) mod corruption;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, mem, thread};
 
-use littleraft_wal::{Disk, DiskFile, DiskLock};
+use littleraft::disk::{Disk, DiskFile, DiskLock};
 
-use crate::random::{Random, mix};
+use super::random::{Random, mix};
 
-const SECTOR_BYTES: usize = 512;
+/// The unit in which a write is atomic.
+pub const SECTOR_BYTES: usize = 512;
 /// The directory for the state machine's files.
-pub(crate) const MACHINE_DIR: &str = "machine";
+pub const MACHINE_DIR: &str = "machine";
 /// The data directory. It is absolute, so that the path of the outer member file does not depend on
 /// the working directory.
-pub(crate) const LOG_DIR: &str = "/replica";
-pub(crate) const SNAPSHOTS_DIR: &str = "/replica/snapshots";
-pub(crate) const MANIFEST: &str = "/replica/manifest";
+pub const LOG_DIR: &str = "/replica";
+/// The directory of the snapshots.
+pub const SNAPSHOTS_DIR: &str = "/replica/snapshots";
+/// The manifest of the log.
+pub const MANIFEST: &str = "/replica/manifest";
 
 /// A kind of disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// A power failure. This operation and all later ones fail.
     Power,
     /// Only this operation fails. If it is a sync, some of the data never reaches the disk, even
@@ -128,7 +129,7 @@ impl SimDisk {
     }
 
     /// Returns an independent disk with a copy of the currently visible data.
-    pub(crate) fn copy(&self) -> Self {
+    pub fn copy(&self) -> Self {
         let state = self.state();
         let file = |file: &File| File {
             bytes: file.bytes.clone(),
@@ -146,7 +147,7 @@ impl SimDisk {
     }
 
     /// Like [`copy`](Self::copy), for only these files.
-    pub(crate) fn copy_files(&self, paths: &[&str]) -> Self {
+    pub fn copy_files(&self, paths: &[&str]) -> Self {
         let (copy, state) = (Self::default(), self.state());
         copy.set_mounted(state.is_mounted);
         for path in paths.iter().map(Path::new) {
@@ -158,7 +159,7 @@ impl SimDisk {
     }
 
     /// Removes these directories, bypassing fault injection, and returns a disk with their files.
-    pub(crate) fn detach(&self, directories: &[&str]) -> Self {
+    pub fn detach(&self, directories: &[&str]) -> Self {
         let is_inside = |path: &Path| directories.iter().any(|dir| path.starts_with(dir));
         let (detached, mut state) = (Self::default(), self.state());
         state.commit_moves(usize::MAX);
@@ -171,7 +172,7 @@ impl SimDisk {
     }
 
     /// Adds copies of the files of another disk, bypassing fault injection.
-    pub(crate) fn attach(&self, other: &Self) {
+    pub fn attach(&self, other: &Self) {
         let other = other.state();
         for (path, id) in &other.live {
             self.insert(path, &other.files[*id].bytes);
@@ -191,12 +192,12 @@ impl SimDisk {
     }
 
     /// Returns the number of operations so far that could have changed the disk.
-    pub(crate) fn operations(&self) -> u64 {
+    pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
     /// Returns the contents of all files.
-    pub(crate) fn contents(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+    pub fn contents(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let state = self.state();
         let files = state.live.iter();
         files
@@ -204,16 +205,18 @@ impl SimDisk {
             .collect()
     }
 
-    pub(crate) fn is_mounted(&self) -> bool {
+    /// Returns whether [`LOG_DIR`] is a file system of its own.
+    pub fn is_mounted(&self) -> bool {
         self.state().is_mounted
     }
 
-    pub(crate) fn set_mounted(&self, is_mounted: bool) {
+    /// Sets whether [`LOG_DIR`] is a file system of its own.
+    pub fn set_mounted(&self, is_mounted: bool) {
         self.state().is_mounted = is_mounted;
     }
 
     /// Removes a file directly, bypassing fault injection. Open handles remain valid.
-    pub(crate) fn lose(&self, path: &Path) {
+    pub fn lose(&self, path: &Path) {
         let mut state = self.state();
         state.live.remove(path);
         state.durable.remove(path);
@@ -250,18 +253,18 @@ impl SimDisk {
     }
 
     /// Schedules a failure after `operations` more operations.
-    pub(crate) fn fail_after(&self, operations: u64, failure: Failure) {
+    pub fn fail_after(&self, operations: u64, failure: Failure) {
         let mut state = self.state();
         state.failure = Some((state.operations + operations, failure));
     }
 
     /// Cancels a scheduled failure.
-    pub(crate) fn cancel_failure(&self) {
+    pub fn cancel_failure(&self) {
         self.state().failure = None;
     }
 
     /// Sets the free space, in bytes. `None` means unlimited.
-    pub(crate) fn set_room(&self, more: Option<u64>) {
+    pub fn set_room(&self, more: Option<u64>) {
         let mut state = self.state();
         let used = state.used();
         state.room = more.map(|more| used + more);
@@ -269,24 +272,23 @@ impl SimDisk {
 
     /// Sets the duration of each sync, in real time. Use this only for replicas that run on real
     /// threads.
-    #[cfg(test)]
-    pub(crate) fn set_flush_time(&self, flush_time: Duration) {
+    pub fn set_flush_time(&self, flush_time: Duration) {
         self.state().flush_time = flush_time;
     }
 
     /// Makes log and snapshot reads fail with probability `1 / one_in`. `None` disables read
     /// failures.
-    pub(crate) fn fail_reads(&self, one_in: Option<u64>) {
+    pub fn fail_reads(&self, one_in: Option<u64>) {
         self.state().failing_reads = one_in;
     }
 
     /// Returns whether a read has failed since the last call.
-    pub(crate) fn has_failed_to_read(&self) -> bool {
+    pub fn has_failed_to_read(&self) -> bool {
         mem::take(&mut self.state().has_failed_to_read)
     }
 
     /// Simulates a power failure and reboot. Only part of the unsynced data survives.
-    pub(crate) fn cut_power(&self, random: &mut Random) {
+    pub fn cut_power(&self, random: &mut Random) {
         let mut state = self.state();
         let state = &mut *state;
         if random.chance(500) {
@@ -302,24 +304,25 @@ impl SimDisk {
 
     /// Returns whether a disk operation has failed since the last restart. After such a failure,
     /// the replica is allowed to stop.
-    pub(crate) fn has_failed_operation(&self) -> bool {
+    pub fn has_failed_operation(&self) -> bool {
         self.state().has_failed_operation
     }
 
     /// Cancels a scheduled power failure. Returns `false` if the failure has already happened.
-    pub(crate) fn cancel_power_failure(&self) -> bool {
+    pub fn cancel_power_failure(&self) -> bool {
         let mut state = self.state();
         let power = |(_, failure): &mut (u64, Failure)| *failure == Failure::Power;
         state.failure.take_if(power);
         !state.is_dead
     }
 
-    pub(crate) fn has_lost_power(&self) -> bool {
+    /// Returns whether a scheduled power failure has happened.
+    pub fn has_lost_power(&self) -> bool {
         self.state().is_dead
     }
 
     /// Simulates a process crash on a host that keeps running, so all written data survives.
-    pub(crate) fn survive_kill(&self) {
+    pub fn survive_kill(&self) {
         self.state().revive();
     }
 }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::{SECTOR_BYTES, SimDisk};
-use crate::random::Random;
+use littleraft_testing::internal::disk::{SECTOR_BYTES, SimDisk};
+use littleraft_testing::internal::random::Random;
 
 /// A kind of corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

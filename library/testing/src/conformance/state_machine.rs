@@ -12,7 +12,7 @@ use littleraft::raw::{
 };
 use littleraft::transport::Codec;
 
-use crate::{Violation, ensure, violation};
+use super::{Violation, ensure, violation};
 
 const DETERMINISTIC: &str = "the same commands produce the same responses and the same state";
 const SNAPSHOT: &str = "a snapshot restores the complete state at the time it was taken";

@@ -10,7 +10,7 @@ use littleraft::transport::Cluster;
 use littleraft_core::message::{Body, Forward};
 use littleraft_core::{EntryKind, MemberId, Message, Proposal, ReplicaId};
 
-use crate::{Violation, ensure, replicas, violation};
+use super::{Violation, ensure, replicas, violation};
 
 const STARTS: &str = "`start` succeeds under normal conditions";
 const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";

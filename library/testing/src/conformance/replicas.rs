@@ -12,7 +12,7 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::transport::Cluster;
 use littleraft::{Builder, Context, Replica};
 
-use crate::{Violation, violation};
+use super::{Violation, violation};
 
 const COMMITS: &str = "two replicas elect a leader and commit commands";
 const JOINS: &str = "a third replica joins and receives a snapshot";

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use littleraft_core::Message;
 use littleraft_core::message::MessageClass;
+use littleraft_testing::internal::random::Random;
 
 use crate::clock::{MILLI, SECOND};
-use crate::random::Random;
 
 /// The worst properties of any link. Times are in nanoseconds.
 #[derive(Clone, Copy, Debug)]

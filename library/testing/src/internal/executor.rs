@@ -13,7 +13,8 @@ use std::{io, mem};
 use littleraft::internal::{Host, Observation, Task, TaskKind};
 use littleraft_core::Now;
 
-use crate::random::Random;
+use super::disk::{Failure, SimDisk};
+use super::random::Random;
 
 /// The amount by which the coarse clock jumps, which ends a slice of the applier.
 const UPTIME_JUMP: Duration = Duration::from_millis(100);
@@ -22,13 +23,14 @@ type LocalFuture = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Identifies a task within its executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TaskId {
+pub struct TaskId {
     number: u64,
-    pub(crate) kind: TaskKind,
+    /// The purpose of the task.
+    pub kind: TaskKind,
 }
 
 /// Runs the tasks of a [`Host`] on the current thread. Dropping it simulates a crash.
-pub(crate) struct Executor {
+pub struct Executor {
     shared: Shared,
     tasks: Vec<Spawned>,
 }
@@ -60,7 +62,8 @@ struct State {
 }
 
 impl Executor {
-    pub(crate) fn new(seed: u64, now: Now) -> Self {
+    /// Creates an executor without tasks, whose clocks show `now`.
+    pub fn new(seed: u64, now: Now) -> Self {
         let state = State {
             now,
             random: Random::new(seed),
@@ -77,7 +80,7 @@ impl Executor {
     }
 
     /// Returns a host that spawns its tasks on this executor.
-    pub(crate) fn host(
+    pub fn host(
         &self,
         observer: impl Fn(Observation<'_>) + Send + Sync + 'static,
     ) -> Arc<dyn Host> {
@@ -88,7 +91,7 @@ impl Executor {
     }
 
     /// Sets the clocks, and wakes the tasks whose timers are due.
-    pub(crate) fn set_time(&self, now: Now) {
+    pub fn set_time(&self, now: Now) {
         let mut state = self.shared.lock();
         state.now = now;
         while let Some(timer) = state.timers.first_entry()
@@ -99,17 +102,17 @@ impl Executor {
     }
 
     /// Sets how many of a thousand readings of the coarse clock report that work has taken long.
-    pub(crate) fn set_slowness(&self, permille: u64) {
+    pub fn set_slowness(&self, permille: u64) {
         self.shared.lock().jump_permille = permille;
     }
 
     /// Returns the monotonic time of the earliest timer.
-    pub(crate) fn deadline(&self) -> Option<u64> {
+    pub fn deadline(&self) -> Option<u64> {
         self.shared.lock().timers.keys().next().map(|(at, _)| *at)
     }
 
     /// Returns a task that must be polled. It is not returned again before that poll.
-    pub(crate) fn take_woken(&mut self) -> Option<TaskId> {
+    pub fn take_woken(&mut self) -> Option<TaskId> {
         let new_tasks = mem::take(&mut self.shared.lock().new_tasks);
         for (id, task) in new_tasks {
             self.tasks.push(Spawned {
@@ -126,7 +129,7 @@ impl Executor {
     }
 
     /// Returns the tasks that wait for a poll.
-    pub(crate) fn woken(&self) -> impl Iterator<Item = TaskId> {
+    pub fn woken(&self) -> impl Iterator<Item = TaskId> {
         self.tasks
             .iter()
             .filter(|task| task.is_woken())
@@ -134,7 +137,7 @@ impl Executor {
     }
 
     /// Returns the tasks that wait for their waker.
-    pub(crate) fn idle(&self) -> impl Iterator<Item = TaskId> {
+    pub fn idle(&self) -> impl Iterator<Item = TaskId> {
         self.tasks
             .iter()
             .filter(|task| !task.is_woken())
@@ -146,7 +149,7 @@ impl Executor {
     /// # Panics
     ///
     /// Panics if the task had already finished.
-    pub(crate) fn poll(&mut self, id: TaskId) -> Poll<()> {
+    pub fn poll(&mut self, id: TaskId) -> Poll<()> {
         let position = self.tasks.iter().position(|task| task.id == id);
         let position = position.expect("task should not have finished");
         let task = &mut self.tasks[position];
@@ -155,6 +158,17 @@ impl Executor {
         let waker = Waker::from(task.signal.clone());
         let poll = task.future.as_mut().poll(&mut Context::from_waker(&waker));
         poll.map(|()| drop(self.tasks.remove(position)))
+    }
+
+    /// Prepares a crash in the middle of a worker's job, after up to six more disk operations. All
+    /// later operations fail, so that destructors cannot write.
+    pub fn interrupt(&mut self, disk: &SimDisk, random: &mut Random) {
+        disk.fail_after(random.below(6), Failure::Power);
+        let busy = Vec::from_iter(self.woken().filter(|task| task.kind != TaskKind::Raft));
+        if !busy.is_empty() {
+            let _ = self.poll(random.pick(&busy));
+        }
+        disk.fail_after(0, Failure::Power);
     }
 }
 
