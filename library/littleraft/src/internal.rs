@@ -6,6 +6,7 @@ use littleraft_core::Change;
 use crate::membership::{MemberChange, Witness};
 
 pub use crate::error::corruption::Corruption;
+pub use crate::host::process::{VirtualProcess, VirtualTimeGuard};
 pub use crate::host::threads::RealHost;
 pub use crate::host::{Host, Injector, Observation, Task, TaskKind};
 pub use crate::identity::{settings_hash, token_hash};

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use crate::callback::catch_panic;
 use crate::channel::Permit;
 use crate::error::{Failure, RequestError, StopReason, Unavailable, UnknownCause};
+use crate::host::process::VirtualTimeGuard;
 
 /// The result of an operation in progress. Await it on any executor, or block with
 /// [`wait`](Self::wait).
@@ -36,13 +37,15 @@ impl<T, E> Pending<T, E> {
     ///
     /// # Panics
     ///
-    /// Panics if it would block inside `apply` or a read closure, because that would deadlock.
+    /// Panics if it would block inside `apply` or a read closure, or in a test on virtual time,
+    /// because that would deadlock.
     pub fn wait(self) -> Result<T, E> {
         assert!(
             !IS_REPLICA_THREAD.get() || self.is_ready(),
             "cannot wait for a replica inside a state machine or a read closure, because that \
              would deadlock"
         );
+        self.check_real_time();
         loop {
             if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
                 return outcome;
@@ -55,7 +58,13 @@ impl<T, E> Pending<T, E> {
     ///
     /// # Errors
     /// Returns `self` after the timeout. The operation continues, and can be awaited again.
+    ///
+    /// # Panics
+    /// Panics if it would block in a test on virtual time.
     pub fn wait_timeout(self, timeout: Duration) -> Result<Result<T, E>, Self> {
+        if !timeout.is_zero() {
+            self.check_real_time();
+        }
         let started_at = Instant::now();
         loop {
             if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
@@ -72,6 +81,14 @@ impl<T, E> Pending<T, E> {
     /// Returns whether the operation has completed, so that waiting would not block.
     pub fn is_ready(&self) -> bool {
         self.slot.has_ended()
+    }
+
+    fn check_real_time(&self) {
+        assert!(
+            !VirtualTimeGuard::is_entered() || self.is_ready(),
+            "cannot block in a test on virtual time, because the replicas run on this thread; use \
+             `.await` instead of `wait`"
+        );
     }
 
     pub(crate) fn failed(error: E) -> Self {

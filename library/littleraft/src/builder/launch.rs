@@ -9,7 +9,8 @@ use littleraft_wal::Options;
 
 use super::Builder;
 use crate::cancel::Cancellation;
-use crate::error::StartError;
+use crate::error::{StartError, StopReason};
+use crate::host::process::{VirtualProcess, VirtualTimeGuard};
 use crate::host::threads::{RealHost, block_on};
 use crate::host::{Host, TaskKind};
 use crate::join::Settings;
@@ -32,16 +33,42 @@ const WITNESS_SEGMENT_BYTES: u64 = 4 << 20;
 impl<M: RawStateMachine> Builder<M> {
     /// Starts the replica on its own thread, and waits for the steps that need no peer.
     pub(super) fn launch(
-        self,
+        mut self,
         open: impl FnMut(&Path) -> io::Result<M> + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
+        let process = self.process.take();
+        let host = self.choose_host(process.as_deref())?;
         let repairer = self.plan_repairs()?;
-        let (replica, lifecycle) =
-            self.assemble(Arc::new(RealHost), Tuning::default(), repairer, open)?;
+        let (replica, lifecycle) = self.assemble(host, Tuning::default(), repairer, open)?;
         let opened = lifecycle.env.signals.opened.wait();
+        let on_crash = crash_handler(&lifecycle.env);
         spawn(lifecycle)?;
-        block_on(opened)?;
+        match process {
+            Some(process) => {
+                process.start(on_crash);
+                opened.wait()?;
+            }
+            None => block_on(opened)?,
+        }
         Ok(replica)
+    }
+
+    fn choose_host(
+        &mut self,
+        process: Option<&dyn VirtualProcess>,
+    ) -> Result<Arc<dyn Host>, StartError> {
+        match process {
+            Some(process) => {
+                process.configure(&mut self.config);
+                Ok(process.host())
+            }
+            None if VirtualTimeGuard::is_entered() => Err(StartError::Config(
+                "a test on virtual time cannot run a replica on real threads and sockets; use the \
+                 builder that the test cluster provides"
+                    .into(),
+            )),
+            None => Ok(Arc::new(RealHost)),
+        }
     }
 
     /// Starts the replica as a task of `host`, without waiting. [`Replica::started`] also returns the
@@ -205,6 +232,22 @@ fn spawn<M: RawStateMachine>(lifecycle: Lifecycle<M>) -> Result<(), StartError> 
     let host = lifecycle.env.host.clone();
     host.spawn(TaskKind::Raft, Box::new(|| Box::pin(lifecycle.run())))
         .map_err(|error| StartError::io("cannot spawn a thread", error))
+}
+
+/// Returns a function that shows a simulated crash as a stop, because the replica's handles outlive
+/// its tasks.
+fn crash_handler<M: RawStateMachine>(env: &Env<M>) -> Box<dyn FnOnce()> {
+    let requests = env.requests.sender.clone();
+    let status = env.status.clone();
+    let signals = env.signals.clone();
+    Box::new(move || {
+        requests.close_limits();
+        status.stopped(StopReason::Requested);
+        signals.stopped.set(Ok(()));
+        signals
+            .started
+            .set(Err(StartError::Stopped(StopReason::Requested)));
+    })
 }
 
 fn open_error(error: io::Error) -> StartError {

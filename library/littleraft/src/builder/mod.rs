@@ -12,6 +12,7 @@ use littleraft_wal::{Disk, RealDisk};
 
 use crate::config::Config;
 use crate::error::StartError;
+use crate::host::process::VirtualProcess;
 use crate::join::{BootstrapCheck, Mode};
 use crate::membership::{MemberRules, bad_address, to_members};
 use crate::replica::Replica;
@@ -60,6 +61,8 @@ pub struct Builder<M> {
     custom_disk: Option<Arc<dyn Disk>>,
     cluster: Option<Box<dyn Cluster>>,
     partition: Partition,
+    /// Replaces the threads and the clocks.
+    process: Option<Box<dyn VirtualProcess>>,
     listeners: Vec<Listener>,
     /// Set at startup.
     status: Arc<OnceLock<Weak<SharedStatus>>>,
@@ -89,6 +92,7 @@ impl<M: RawStateMachine> Builder<M> {
             custom_disk: None,
             cluster: None,
             partition: Partition::default(),
+            process: None,
             listeners: Vec::new(),
             status: Arc::default(),
             machine: PhantomData,
@@ -476,6 +480,13 @@ impl<M: RawStateMachine> Builder<M> {
         mut factory: impl FnMut() -> M + Send + 'static,
     ) -> Result<Replica<M>, StartError> {
         self.launch(move |_| Ok(factory()))
+    }
+
+    /// Runs the replica in a process of a test cluster.
+    #[doc(hidden)]
+    pub fn process(mut self, process: impl VirtualProcess + 'static) -> Self {
+        self.process = Some(Box::new(process));
+        self
     }
 
     /// Routes the replica's messages through `partition`, so that a test can disconnect it.

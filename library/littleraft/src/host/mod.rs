@@ -5,6 +5,7 @@
 
 mod clock;
 mod observation;
+pub(crate) mod process;
 pub(crate) mod threads;
 
 use std::future::poll_fn;

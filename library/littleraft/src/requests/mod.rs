@@ -183,6 +183,14 @@ impl<M: RawStateMachine> RequestSender<M> {
         self.channels().others.send((None, request));
     }
 
+    /// Makes each request that is dropped from now on fail as `Stopped`.
+    pub(crate) fn close_limits(&self) {
+        self.command_limit.close();
+        self.read_limit.close();
+        self.procedure_limit.close();
+        self.local_limit.close();
+    }
+
     pub(crate) fn applier(&self) -> Sender<ApplyWork<M>> {
         self.channels().apply.clone()
     }
@@ -359,10 +367,7 @@ impl<M: RawStateMachine> Requests<M> {
     /// From now on, a dropped request fails as `Stopped` if the replica has stopped permanently.
     pub(crate) fn close(&mut self, status: &SharedStatus) {
         if status.unavailable() == Unavailable::Stopped {
-            self.sender.command_limit.close();
-            self.sender.read_limit.close();
-            self.sender.procedure_limit.close();
-            self.sender.local_limit.close();
+            self.sender.close_limits();
         }
         self.sender.applier().close();
         self.channels = None;

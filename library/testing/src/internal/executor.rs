@@ -33,6 +33,8 @@ pub struct TaskId {
 pub struct Executor {
     shared: Shared,
     tasks: Vec<Spawned>,
+    /// Woken together with each task.
+    owner: Waker,
 }
 
 struct Spawned {
@@ -43,14 +45,19 @@ struct Spawned {
     is_taken: bool,
 }
 
-/// Whether a task has been woken since the start of its last poll.
-struct Signal(AtomicBool);
+struct Signal {
+    /// Whether the task has been woken since the start of its last poll.
+    is_woken: AtomicBool,
+    owner: Waker,
+}
 
 #[derive(Clone)]
 struct Shared(Arc<Mutex<State>>);
 
 struct State {
     now: Now,
+    /// Overrides `now` for the host, but not for the timers.
+    clock: Option<Box<dyn Fn() -> Now + Send>>,
     random: Random,
     uptime: Duration,
     jump_permille: u64,
@@ -66,6 +73,7 @@ impl Executor {
     pub fn new(seed: u64, now: Now) -> Self {
         let state = State {
             now,
+            clock: None,
             random: Random::new(seed),
             uptime: Duration::ZERO,
             jump_permille: 0,
@@ -76,7 +84,41 @@ impl Executor {
         Self {
             shared: Shared(Arc::new(Mutex::new(state))),
             tasks: Vec::new(),
+            owner: Waker::noop().clone(),
         }
+    }
+
+    /// Embeds the executor in another one, whose tasks use the host as well. The host then reads its
+    /// time from `clock`, and each wakeup of a later task also wakes `owner`.
+    pub fn follow(&mut self, clock: impl Fn() -> Now + Send + 'static, owner: Waker) {
+        self.shared.lock().clock = Some(Box::new(clock));
+        self.owner = owner;
+    }
+
+    /// Adds a task of the application. Like the Raft loop, it is never [interrupted](Self::interrupt).
+    pub fn spawn_local(&mut self, future: LocalFuture) {
+        let number = self.shared.lock().next_number();
+        self.add(
+            TaskId {
+                number,
+                kind: TaskKind::Raft,
+            },
+            future,
+        );
+        self.owner.wake_by_ref();
+    }
+
+    fn add(&mut self, id: TaskId, future: LocalFuture) {
+        let signal = Signal {
+            is_woken: true.into(),
+            owner: self.owner.clone(),
+        };
+        self.tasks.push(Spawned {
+            id,
+            future,
+            signal: signal.into(),
+            is_taken: false,
+        });
     }
 
     /// Returns a host that spawns its tasks on this executor.
@@ -115,12 +157,7 @@ impl Executor {
     pub fn take_woken(&mut self) -> Option<TaskId> {
         let new_tasks = mem::take(&mut self.shared.lock().new_tasks);
         for (id, task) in new_tasks {
-            self.tasks.push(Spawned {
-                id,
-                future: task(),
-                signal: Arc::new(Signal(true.into())),
-                is_taken: false,
-            });
+            self.add(id, task());
         }
         let mut tasks = self.tasks.iter_mut();
         let task = tasks.find(|task| task.is_woken() && !task.is_taken)?;
@@ -154,7 +191,7 @@ impl Executor {
         let position = position.expect("task should not have finished");
         let task = &mut self.tasks[position];
         task.is_taken = false;
-        task.signal.0.store(false, Ordering::Relaxed);
+        task.signal.is_woken.store(false, Ordering::Relaxed);
         let waker = Waker::from(task.signal.clone());
         let poll = task.future.as_mut().poll(&mut Context::from_waker(&waker));
         poll.map(|()| drop(self.tasks.remove(position)))
@@ -182,13 +219,14 @@ impl Drop for Executor {
 
 impl Spawned {
     fn is_woken(&self) -> bool {
-        self.signal.0.load(Ordering::Relaxed)
+        self.signal.is_woken.load(Ordering::Relaxed)
     }
 }
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
-        self.0.store(true, Ordering::Relaxed);
+        self.is_woken.store(true, Ordering::Relaxed);
+        self.owner.wake_by_ref();
     }
 }
 
@@ -212,7 +250,8 @@ struct SimHost<O> {
 
 impl<O: Fn(Observation<'_>) + Send + Sync + 'static> Host for SimHost<O> {
     fn now(&self) -> Now {
-        self.shared.lock().now
+        let state = self.shared.lock();
+        state.clock.as_ref().map_or(state.now, |clock| clock())
     }
 
     fn coarse_uptime(&self) -> Duration {

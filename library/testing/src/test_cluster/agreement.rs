@@ -1,0 +1,135 @@
+//! Checks that the replicas converge on the same state.
+
+use std::any::type_name;
+use std::fmt::Debug;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use littleraft::error::StopReason;
+use littleraft::raw::RawStateMachine;
+use littleraft::request::StaleRead;
+use littleraft::{Pending, Replica};
+use tokio::time::{sleep, timeout};
+
+use super::{TICK, TestCluster};
+
+/// The time within which a cluster without faults must recover.
+const RECOVERY: Duration = Duration::from_secs(120);
+
+impl<M: RawStateMachine> TestCluster<M> {
+    /// Ends all faults, restarts the crashed hosts, and checks that the replicas agree. Returns the
+    /// value on which they agree.
+    ///
+    /// `value` selects what to compare, such as `Clone::clone`. It runs on each replica at the same
+    /// log index, which includes every write that was acknowledged before this call. Witnesses and
+    /// removed members are skipped.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the values or the [digests](littleraft::StateMachine::digest) differ, or if a
+    /// replica has stopped, runs another type of state machine or does not catch up.
+    pub async fn assert_agreement<T: PartialEq + Debug + Send + 'static>(
+        &self,
+        value: impl Fn(&M) -> T + Clone + Send + 'static,
+    ) -> T {
+        self.has_random_faults.send_replace(false);
+        self.heal();
+        self.restart_crashed(self.ids());
+        let Ok(mut reads) = timeout(RECOVERY, self.read_at_same_index(value)).await else {
+            let reasons = Vec::from_iter(self.members().iter().map(describe));
+            panic!("the replicas have not caught up within {RECOVERY:?}: {reasons:#?}");
+        };
+        for replica in self.members() {
+            if let Some(mismatch) = replica.status().digest_mismatch {
+                panic!(
+                    "replica {} has found different digests, so `apply` is not deterministic: {mismatch:?}",
+                    replica.id()
+                );
+            }
+        }
+        let (first, expected) = reads.remove(0);
+        for (id, read) in reads {
+            assert!(
+                read.value == expected.value,
+                "the replicas disagree at index {}, so `apply` is not deterministic or a snapshot \
+                 does not restore the whole state\n  replica {first}: {:?}\n  replica {id}: {:?}",
+                read.applied,
+                expected.value,
+                read.value,
+            );
+        }
+        expected.value
+    }
+
+    async fn read_at_same_index<T: Send + 'static>(
+        &self,
+        value: impl Fn(&M) -> T + Clone + Send + 'static,
+    ) -> Vec<(u64, StaleRead<T>)> {
+        while all(&self.members(), |replica| replica.read(|_| ()))
+            .await
+            .is_none()
+        {
+            sleep(100 * TICK).await;
+        }
+        // Timers and the application's tasks may keep the log growing.
+        loop {
+            let reads = all(&self.members(), |replica| replica.read_stale(value.clone())).await;
+            if let Some(reads) = reads
+                && reads
+                    .iter()
+                    .all(|(_, read)| read.applied == reads[0].1.applied)
+            {
+                return reads;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Returns the replicas that must have the state.
+    fn members(&self) -> Vec<Replica<M>> {
+        let mut members = Vec::new();
+        for status in self
+            .ids()
+            .into_iter()
+            .filter_map(|id| self.hosts.status(id))
+        {
+            match &status.stopped {
+                Some(StopReason::Removed) => {}
+                Some(reason) => panic!("replica {} has stopped: {reason}", status.id),
+                None if status.is_witness() => {}
+                None => members.push(self.replica(status.id.0)),
+            }
+        }
+        assert!(
+            !members.is_empty(),
+            "no replica runs `{}`",
+            type_name::<M>()
+        );
+        members
+    }
+}
+
+/// Sends a request to all replicas at once, and returns the results if none has failed.
+async fn all<M: RawStateMachine, T, E>(
+    replicas: &[Replica<M>],
+    request: impl Fn(&Replica<M>) -> Pending<T, E>,
+) -> Option<Vec<(u64, T)>> {
+    let results = join_all(replicas.iter().map(request)).await;
+    let results = replicas.iter().zip(results);
+    results
+        .map(|(replica, result)| Some((replica.id().0, result.ok()?)))
+        .collect()
+}
+
+/// Describes the progress of a replica, and anything that prevents it.
+fn describe<M: RawStateMachine>(replica: &Replica<M>) -> String {
+    let status = replica.status();
+    let (id, applied, committed) = (status.id, status.applied, status.committed);
+    let errors = [
+        status.apply_error.map(|error| error.to_string()),
+        status.joining.map(|error| error.to_string()),
+        status.snapshot_error.map(|error| error.to_string()),
+    ];
+    let errors = String::from_iter(errors.iter().flatten().map(|error| format!("; {error}")));
+    format!("replica {id} has applied {applied} of {committed} entries{errors}")
+}

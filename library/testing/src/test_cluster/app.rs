@@ -1,0 +1,86 @@
+//! The code that a simulated host runs at each start.
+
+use std::any::Any;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use littleraft::disk::Disk;
+use littleraft::error::StartError;
+use littleraft::raw::{InMemory, RawStateMachine};
+use littleraft::{Builder, Replica};
+
+/// The application that a host runs: a replica, and optionally the tasks around it.
+///
+/// A host starts it again after each crash. All hosts share its closures, so create the state of a
+/// process inside them.
+pub struct App<M: RawStateMachine> {
+    start: Rc<dyn Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError>>,
+    tasks: Vec<Rc<dyn Fn(Replica<M>) -> LocalBoxFuture<'static, ()>>>,
+}
+
+littleraft_core::impl_debug!(App<M: RawStateMachine>);
+
+/// A replica whose state machine may have any type.
+pub(super) type AnyReplica = Box<dyn Any>;
+
+impl<M: RawStateMachine> App<M> {
+    /// Runs an in-memory state machine with the default settings.
+    pub fn new(factory: impl Fn() -> M + Clone + Send + 'static) -> Self
+    where
+        M: RawStateMachine<Kind = InMemory>,
+    {
+        Self::with(move |builder, _| builder.start(factory.clone()))
+    }
+
+    /// Starts the replica with your own settings, or with a durable state machine.
+    ///
+    /// The builder already has its id, its members, its transport and its disk, which `start` must
+    /// not replace. With [`start_durable`](Builder::start_durable), the state is in a temporary
+    /// directory on the real disk, where a crash loses nothing. To test how your state machine
+    /// syncs, store it on the simulated disk that `start` receives, and call
+    /// [`start_any`](Builder::start_any).
+    pub fn with(
+        start: impl Fn(Builder<M>, Arc<dyn Disk>) -> Result<Replica<M>, StartError> + 'static,
+    ) -> Self {
+        Self {
+            start: Rc::new(start),
+            tasks: Vec::new(),
+        }
+    }
+
+    /// Adds a task that runs in each replica's process, such as a leader-only job.
+    ///
+    /// The task starts with its replica, is suspended while the host is paused, and is dropped in a
+    /// crash. Its panic fails the test. None of this applies to a task from `tokio::spawn`.
+    pub fn task<F: Future<Output = ()> + 'static>(
+        mut self,
+        task: impl Fn(Replica<M>) -> F + 'static,
+    ) -> Self {
+        self.tasks
+            .push(Rc::new(move |replica| task(replica).boxed_local()));
+        self
+    }
+
+    pub(super) fn start(
+        &self,
+        builder: Builder<M>,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Replica<M>, StartError> {
+        (self.start)(builder, disk)
+    }
+
+    pub(super) fn tasks(&self, replica: &Replica<M>) -> Vec<LocalBoxFuture<'static, ()>> {
+        Vec::from_iter(self.tasks.iter().map(|task| task(replica.clone())))
+    }
+}
+
+impl<M: RawStateMachine> Clone for App<M> {
+    fn clone(&self) -> Self {
+        Self {
+            start: self.start.clone(),
+            tasks: self.tasks.clone(),
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! The simulated hosts, and the future that runs their processes.
+
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use littleraft::config::Config;
+use littleraft::error::StartError;
+use littleraft::internal::{self, VirtualProcess};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::Status;
+use littleraft::{Builder, Replica};
+use send_wrapper::SendWrapper;
+use tempfile::TempDir;
+use tokio::time::sleep_until;
+
+use super::app::{AnyReplica, App};
+use super::process::Process;
+use super::shared::{Shared, Transport};
+use crate::internal::disk::{LOG_DIR, SimDisk};
+
+/// The number of entries between two snapshots, unless the application has chosen one.
+const SNAPSHOT_ENTRIES: u64 = 20;
+const SEGMENT_BYTES: u64 = 16 << 10;
+/// The number of rounds after which the driver lets other tasks run.
+const ROUNDS_MAX: usize = 1_000;
+
+/// All hosts of a run. No `RefCell` of this type is borrowed while the application's code runs,
+/// because that code may call back into the cluster.
+pub(super) struct Hosts {
+    pub(super) shared: Arc<Shared>,
+    /// The number of initial members.
+    size: u64,
+    /// Holds the files of durable state machines.
+    dir: TempDir,
+    hosts: RefCell<BTreeMap<u64, Host>>,
+}
+
+#[derive(Default)]
+pub(super) struct Host {
+    pub(super) disk: SimDisk,
+    pub(super) is_paused: bool,
+    /// Starts the application that the host ran last.
+    pub(super) restart: Option<Rc<dyn Fn(&Rc<Hosts>) -> Result<(), StartError>>>,
+    /// The replica of that application and its status, until the host crashes.
+    pub(super) running: Option<(AnyReplica, Rc<dyn Fn() -> Status>)>,
+    processes: Vec<Rc<RefCell<Process>>>,
+}
+
+impl Hosts {
+    pub(super) fn new(seed: u64, size: u64) -> Rc<Self> {
+        let dir = TempDir::new().expect("temporary directory should be writable");
+        Rc::new(Self {
+            shared: Shared::new(seed),
+            size,
+            dir,
+            hosts: RefCell::default(),
+        })
+    }
+
+    pub(super) fn ids(&self) -> Vec<u64> {
+        self.hosts.borrow().keys().copied().collect()
+    }
+
+    /// Returns a host, which must exist.
+    #[track_caller]
+    pub(super) fn get(&self, id: u64) -> RefMut<'_, Host> {
+        match RefMut::filter_map(self.hosts.borrow_mut(), |hosts| hosts.get_mut(&id)) {
+            Ok(host) => host,
+            Err(_) => panic!("the test cluster has no host {id}"),
+        }
+    }
+
+    /// Returns the status of a host's replica, unless the host has crashed.
+    pub(super) fn status(&self, id: u64) -> Option<Status> {
+        let status = self.get(id).running.as_ref()?.1.clone();
+        Some(status())
+    }
+
+    /// Starts an application, and crashes the host first if it is running one.
+    pub(super) fn start<M: RawStateMachine>(
+        self: &Rc<Self>,
+        id: u64,
+        app: &App<M>,
+    ) -> Result<Replica<M>, StartError> {
+        self.add(id);
+        self.crash(id);
+        self.shared.record(format!("{id} starts"));
+        let again = app.clone();
+        self.get(id).restart = Some(Rc::new(move |hosts| hosts.start(id, &again).map(drop)));
+        let disk = self.get(id).disk.clone();
+        let builder = self.builder(id).disk(disk.clone());
+        let replica = app.start(self.attach(id, builder, true), Arc::new(disk))?;
+        assert!(
+            self.shared.is_listening(id) || replica.status().stopped.is_some(),
+            "replica {id} does not use the simulated network; start it with the builder that \
+             `App::with` provides, and do not call `Builder::cluster`"
+        );
+        let process = self.get(id).processes.last().cloned();
+        let process = process.expect("replica should have a process");
+        for task in app.tasks(&replica) {
+            process.borrow_mut().spawn(task);
+        }
+        let handle = replica.clone();
+        self.get(id).running = Some((Box::new(replica.clone()), Rc::new(move || handle.status())));
+        Ok(replica)
+    }
+
+    fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
+        let builder = Replica::builder(id)
+            .data_dir(LOG_DIR)
+            .state_dir(self.state_dir(id));
+        if id <= self.size {
+            builder.members((1..=self.size).map(|id| (id, address(id))))
+        } else {
+            let others = self.ids().into_iter().filter(|other| *other != id);
+            builder.address(address(id)).join(others.map(address))
+        }
+    }
+
+    /// Makes a builder start its replica in a new process on this host.
+    pub(super) fn attach<M: RawStateMachine>(
+        self: &Rc<Self>,
+        id: u64,
+        builder: Builder<M>,
+        has_frequent_snapshots: bool,
+    ) -> Builder<M> {
+        self.add(id);
+        let (process, host) = Process::new(&self.shared, id);
+        let starter = Starter {
+            local: SendWrapper::new((self.clone(), process)),
+            id,
+            host,
+            has_frequent_snapshots,
+        };
+        builder.cluster(self.transport(id)).process(starter)
+    }
+
+    pub(super) fn transport(&self, host: u64) -> Transport {
+        Transport {
+            shared: self.shared.clone(),
+            host,
+            number: None,
+        }
+    }
+
+    pub(super) fn add(&self, id: u64) {
+        self.hosts.borrow_mut().entry(id).or_default();
+    }
+
+    /// Cuts the power of a host, unless it is down already.
+    pub(super) fn crash(&self, id: u64) {
+        let mut host = self.get(id);
+        let processes = std::mem::take(&mut host.processes);
+        let running = host.running.take();
+        let disk = host.disk.clone();
+        host.is_paused = false;
+        drop(host);
+        if processes.is_empty() {
+            return;
+        }
+        self.shared.record(format!("{id} crashes"));
+        for process in processes {
+            let process = process.try_borrow_mut();
+            let mut process = process.expect("a task should not crash its own host");
+            process.interrupt(&disk);
+        }
+        drop(running);
+        disk.cut_power(&mut self.shared.lock().random);
+        // The peers detect a crashed process at once, but a power failure only by a timeout.
+        if self.shared.lock().random.chance(500) {
+            self.shared.report_crash(id, &address(id));
+        }
+    }
+
+    /// Replaces the disk of a crashed host with an empty one.
+    pub(super) fn wipe(&self, id: u64) {
+        self.get(id).disk = SimDisk::default();
+        let dir = self.state_dir(id);
+        if dir.exists() {
+            std::fs::remove_dir_all(dir).expect("state directory should be removable");
+        }
+    }
+
+    /// Drops all processes, which may refer to the hosts.
+    pub(super) fn clear(&self) {
+        for id in self.ids() {
+            self.get(id).restart = None;
+            let processes = std::mem::take(&mut self.get(id).processes);
+            let running = self.get(id).running.take();
+            drop((processes, running));
+        }
+    }
+
+    fn state_dir(&self, id: u64) -> PathBuf {
+        self.dir.path().join(id.to_string())
+    }
+
+    /// Runs the processes and delivers their messages.
+    pub(super) async fn drive(&self) -> Infallible {
+        let mut timer = pin!(sleep_until(self.shared.origin));
+        poll_fn(|context| {
+            // Wakeups during the rounds need not reach the runtime, because another round follows.
+            self.shared.driver.take();
+            let is_idle = (0..ROUNDS_MAX).any(|_| !self.run_round());
+            self.shared.driver.register(context.waker());
+            let is_due = self.deadline().is_some_and(|deadline| {
+                let deadline = self.shared.origin + Duration::from_nanos(deadline);
+                timer.as_mut().reset(deadline);
+                timer.as_mut().poll(context).is_ready()
+            });
+            if is_due || !is_idle {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Polls at most one task of each process, and returns whether there was any.
+    fn run_round(&self) -> bool {
+        let now = self.shared.now();
+        self.shared.deliver(now);
+        let mut has_polled = false;
+        for process in self.active_processes() {
+            // An earlier task of this round may have crashed it.
+            if let Some(process) = process.upgrade() {
+                has_polled |= process.borrow_mut().step(now);
+            }
+        }
+        has_polled
+    }
+
+    fn deadline(&self) -> Option<u64> {
+        let processes = self.active_processes().into_iter();
+        let deadlines = processes.filter_map(|process| process.upgrade()?.borrow().deadline());
+        deadlines.chain(self.shared.next_arrival()).min()
+    }
+
+    fn active_processes(&self) -> Vec<std::rc::Weak<RefCell<Process>>> {
+        let hosts = self.hosts.borrow();
+        let active = hosts.values().filter(|host| !host.is_paused);
+        Vec::from_iter(active.flat_map(|host| host.processes.iter().map(Rc::downgrade)))
+    }
+}
+
+fn address(id: u64) -> String {
+    format!("host-{id}")
+}
+
+/// A process whose replica has not started yet.
+struct Starter {
+    local: SendWrapper<(Rc<Hosts>, Process)>,
+    id: u64,
+    host: Arc<dyn internal::Host>,
+    has_frequent_snapshots: bool,
+}
+
+impl VirtualProcess for Starter {
+    fn host(&self) -> Arc<dyn internal::Host> {
+        self.host.clone()
+    }
+
+    fn configure(&self, config: &mut Config) {
+        if self.has_frequent_snapshots && config.snapshot_entries == u64::MAX {
+            config.snapshot_entries = SNAPSHOT_ENTRIES;
+            config.segment_bytes.get_or_insert(SEGMENT_BYTES);
+            if config.retained_bytes.is_none() {
+                config.retained_entries.get_or_insert(0);
+            }
+        }
+    }
+
+    fn start(self: Box<Self>, on_crash: Box<dyn FnOnce()>) {
+        let (hosts, mut process) = self.local.take();
+        process.on_crash = Some(on_crash);
+        while process.step(hosts.shared.now()) {}
+        let process = Rc::new(RefCell::new(process));
+        hosts.get(self.id).processes.push(process);
+        hosts.shared.driver.wake();
+    }
+}

@@ -1,0 +1,293 @@
+//! A cluster of real replicas on simulated hosts, on tokio's paused clock.
+
+mod agreement;
+mod app;
+mod faults;
+mod hosts;
+mod process;
+mod run;
+mod shared;
+
+use std::any::type_name;
+use std::marker::PhantomData;
+use std::rc::Rc;
+use std::time::Duration;
+
+use littleraft::error::StartError;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::{State, Status};
+use littleraft::transport::Cluster;
+use littleraft::{Builder, Replica};
+use send_wrapper::SendWrapper;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+pub use self::app::App;
+use self::hosts::Hosts;
+pub use self::run::Test;
+
+/// The resolution of tokio's clock.
+const TICK: Duration = Duration::from_millis(1);
+
+/// The hosts of a [`Test`], whose replicas run the state machine `M`.
+///
+/// The hosts are numbered from 1, and each runs the replica with its number. Faults take effect at
+/// once, and last until they are ended. Clones refer to the same cluster, and can be moved to tasks
+/// from `tokio::spawn`.
+///
+/// All methods panic if a host does not exist, unless they create it.
+pub struct TestCluster<M> {
+    hosts: SendWrapper<Rc<Hosts>>,
+    /// Whether random faults are injected.
+    has_random_faults: watch::Sender<bool>,
+    machine: PhantomData<fn(&M)>,
+}
+
+littleraft_core::impl_debug!(TestCluster<M>);
+
+/// Replicas.
+impl<M: RawStateMachine> TestCluster<M> {
+    /// Returns the ids of all hosts, including those that have crashed.
+    pub fn ids(&self) -> Vec<u64> {
+        self.hosts.ids()
+    }
+
+    /// Returns the replica of a host. After a crash, the handle behaves like that of a stopped
+    /// replica, so get a new one after each restart.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the host has crashed, or if it runs another type of state machine.
+    #[track_caller]
+    pub fn replica(&self, id: u64) -> Replica<M> {
+        assert!(self.is_up(id), "host {id} has crashed");
+        let Some(replica) = self.try_replica(id) else {
+            let name = type_name::<M>();
+            panic!("host {id} does not run `{name}`; use `TestCluster::view` after an upgrade");
+        };
+        replica
+    }
+
+    /// Returns whether a host is up, which it is from its start until a crash.
+    pub fn is_up(&self, id: u64) -> bool {
+        self.hosts.get(id).running.is_some()
+    }
+
+    /// Picks a random replica of `M` whose host is up, as a load balancer would. It may be
+    /// partitioned or paused.
+    ///
+    /// This takes a millisecond, so that a loop of failing requests lets the time advance. It waits
+    /// longer if there is no such replica.
+    pub async fn any(&self) -> Replica<M> {
+        loop {
+            sleep(TICK).await;
+            let replicas = self.ids().into_iter().filter_map(|id| self.try_replica(id));
+            let replicas = Vec::from_iter(replicas);
+            if !replicas.is_empty() {
+                return self.hosts.shared.lock().random.pick(&replicas);
+            }
+        }
+    }
+
+    /// Waits for a leader that a majority follows and can reach, and returns its id.
+    pub async fn leader(&self) -> u64 {
+        loop {
+            if let Some(leader) = self.current_leader() {
+                return leader;
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Returns a random number below `bound`, or zero if `bound` is zero. It depends on the seed, so
+    /// a workload that uses it can be replayed.
+    pub fn random(&self, bound: u64) -> u64 {
+        self.hosts.shared.lock().random.below(bound)
+    }
+
+    /// Returns a hash of all messages so far, and of their times. If two runs of a seed differ in
+    /// it, your code is not deterministic.
+    pub fn trace_hash(&self) -> u64 {
+        self.hosts.shared.lock().trace
+    }
+
+    /// Returns the same cluster, for the replicas that run the state machine `N`.
+    pub fn view<N>(&self) -> TestCluster<N> {
+        TestCluster {
+            hosts: self.hosts.clone(),
+            has_random_faults: self.has_random_faults.clone(),
+            machine: PhantomData,
+        }
+    }
+
+    fn try_replica(&self, id: u64) -> Option<Replica<M>> {
+        let host = self.hosts.get(id);
+        host.running.as_ref()?.0.downcast_ref().cloned()
+    }
+
+    fn current_leader(&self) -> Option<u64> {
+        let awake = self
+            .ids()
+            .into_iter()
+            .filter(|id| !self.hosts.get(*id).is_paused);
+        let statuses = Vec::from_iter(awake.filter_map(|id| self.hosts.status(id)));
+        let has_majority = |leader: &&Status| {
+            let cut = &self.hosts.shared.lock().network.cut;
+            let follows = |status: &Status| {
+                let (from, to) = (leader.id.0, status.id.0);
+                let is_cut = cut.contains(&(from, to)) || cut.contains(&(to, from));
+                (status.leader, status.term) == (Some(leader.id), leader.term)
+                    && status.stopped.is_none()
+                    && (from == to || !is_cut)
+            };
+            let supports = |id| {
+                statuses
+                    .iter()
+                    .any(|status| status.id == id && follows(status))
+            };
+            leader.membership().has_quorum(supports)
+        };
+        let mut leaders = statuses
+            .iter()
+            .filter(|status| status.state == State::Leader);
+        leaders.find(has_majority).map(|leader| leader.id.0)
+    }
+}
+
+/// Faults.
+impl<M: RawStateMachine> TestCluster<M> {
+    /// Cuts the power of a host, possibly in the middle of a write. Its tasks are dropped, and data
+    /// that was not synced may be lost or torn. It has no effect on a host that is down.
+    ///
+    /// For a graceful shutdown, await [`Replica::stop`] first.
+    pub fn crash(&self, id: u64) {
+        self.hosts.crash(id);
+    }
+
+    /// Starts a host again, with the application that it ran last. A host that is up crashes first.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error with which the replica refuses to start.
+    pub fn restart(&self, id: u64) -> Result<(), StartError> {
+        let restart = self.hosts.get(id).restart.clone();
+        restart.expect("host should have run an `App`")(&self.hosts)
+    }
+
+    /// Like [`restart`](Self::restart), with another application, such as your next release. If the
+    /// host does not exist yet, it is created and its replica joins the cluster.
+    ///
+    /// If `N` is not `M`, use [`view`](Self::view) to reach the replica later.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error with which the replica refuses to start.
+    pub fn start<N: RawStateMachine>(
+        &self,
+        id: u64,
+        app: &App<N>,
+    ) -> Result<Replica<N>, StartError> {
+        self.hosts.start(id, app)
+    }
+
+    /// Crashes a host, and replaces its disk with an empty one. After a restart, its replica copies
+    /// the data from the others.
+    pub fn wipe(&self, id: u64) {
+        self.hosts.crash(id);
+        self.hosts.wipe(id);
+        self.record(format!("{id} is wiped"));
+    }
+
+    /// Suspends all tasks of a host, as a frozen virtual machine would. Its clock keeps running, and
+    /// its requests neither complete nor time out until it resumes.
+    pub fn pause(&self, id: u64) {
+        self.hosts.get(id).is_paused = true;
+        self.record(format!("{id} is paused"));
+    }
+
+    /// Ends a [`pause`](Self::pause).
+    pub fn resume(&self, id: u64) {
+        self.hosts.get(id).is_paused = false;
+        self.record(format!("{id} resumes"));
+        self.hosts.shared.driver.wake();
+    }
+
+    /// Drops all messages between a host and the other existing hosts. Its replica still accepts
+    /// requests.
+    pub fn isolate(&self, id: u64) {
+        drop(self.hosts.get(id));
+        let others = self.ids().into_iter();
+        self.hosts.shared.lock().network.separate(id, others);
+        self.record(format!("{id} is isolated"));
+    }
+
+    /// Drops all messages from one host to another. The opposite direction is unaffected.
+    pub fn cut(&self, from: u64, to: u64) {
+        [from, to]
+            .into_iter()
+            .for_each(|id| drop(self.hosts.get(id)));
+        self.hosts.shared.lock().network.cut.insert((from, to));
+        self.record(format!("the link from {from} to {to} is cut"));
+    }
+
+    /// Delays each message from or to a host, in addition to the usual one or two milliseconds.
+    pub fn delay(&self, id: u64, delay: Duration) {
+        drop(self.hosts.get(id));
+        self.hosts.shared.lock().delays.insert(id, delay);
+        self.record(format!("the messages of {id} are delayed by {delay:?}"));
+    }
+
+    /// Takes all free space on a host's disk. The log can still use the few kilobytes that it has
+    /// preallocated, and any space that it frees.
+    pub fn fill_disk(&self, id: u64) {
+        self.hosts.get(id).disk.set_room(Some(0));
+        self.record(format!("the disk of {id} is full"));
+    }
+
+    /// Ends all partitions, delays and pauses, and frees all disks. Crashed hosts stay down.
+    pub fn heal(&self) {
+        for id in self.ids() {
+            let mut host = self.hosts.get(id);
+            host.is_paused = false;
+            host.disk.set_room(None);
+        }
+        let mut state = self.hosts.shared.lock();
+        state.network.cut.clear();
+        state.delays.clear();
+        drop(state);
+        self.record("the cluster is healed".into());
+        self.hosts.shared.driver.wake();
+    }
+
+    fn record(&self, event: String) {
+        self.hosts.shared.record(event);
+    }
+}
+
+/// Replicas without an [`App`].
+impl<M: RawStateMachine> TestCluster<M> {
+    /// Makes a builder start its replica on a host, which is created if necessary. This only sets
+    /// the clock and the transport, so use it to test how replicas are configured and find each
+    /// other.
+    ///
+    /// You keep the handle, and choose the disk. Crashes, pauses and network faults affect the
+    /// replica, but all other methods ignore it.
+    pub fn attach<N: RawStateMachine>(&self, id: u64, builder: Builder<N>) -> Builder<N> {
+        self.hosts.attach(id, builder, false)
+    }
+
+    /// Returns the transport that [`attach`](Self::attach) sets, so that you can wrap it.
+    pub fn transport(&self, id: u64) -> impl Cluster + use<M> {
+        self.hosts.transport(id)
+    }
+}
+
+impl<M> Clone for TestCluster<M> {
+    fn clone(&self) -> Self {
+        Self {
+            hosts: self.hosts.clone(),
+            has_random_faults: self.has_random_faults.clone(),
+            machine: PhantomData,
+        }
+    }
+}

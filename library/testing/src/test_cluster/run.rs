@@ -1,0 +1,198 @@
+//! Runs a test once per seed, and reports a failure.
+
+use std::any::Any;
+use std::env;
+use std::marker::PhantomData;
+use std::ops::RangeInclusive;
+use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use littleraft::internal::VirtualTimeGuard;
+use littleraft::raw::RawStateMachine;
+use send_wrapper::SendWrapper;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::hosts::Hosts;
+use super::{App, TestCluster};
+
+/// The environment variable that selects one seed.
+const SEED_VARIABLE: &str = "LITTLE_RAFT_TEST_SEED";
+/// Each run starts at a multiple of this time, which is the span of the lower levels of tokio's
+/// timer wheel. Timers with the same deadline then fire in the same order as in a replay.
+const ALIGNMENT: Duration = Duration::from_millis(1 << 18);
+
+/// A test that runs once per seed, each time on a new [`TestCluster`].
+///
+/// The seed determines the latencies, the order of the replicas' tasks and the random faults. By
+/// default, each replica takes a snapshot about every 20 entries and keeps no older entries, so that
+/// a short test includes restores and snapshot transfers. Set
+/// [`snapshot_entries`](littleraft::config::Config::snapshot_entries) to override that.
+#[must_use = "a test does nothing until `run` is awaited"]
+pub struct Test<M: RawStateMachine> {
+    app: App<M>,
+    replicas: u64,
+    seeds: RangeInclusive<u64>,
+    time_limit: Duration,
+}
+
+littleraft_core::impl_debug!(Test<M: RawStateMachine> { replicas, seeds, time_limit });
+
+impl<M: RawStateMachine> Test<M> {
+    /// Creates a test in which each host runs `app`.
+    pub fn new(app: App<M>) -> Self {
+        Self {
+            app,
+            replicas: 3,
+            seeds: 1..=1,
+            time_limit: Duration::from_secs(600),
+        }
+    }
+
+    /// Sets the number of initial members. Defaults to 3.
+    pub fn replicas(mut self, count: u64) -> Self {
+        self.replicas = count;
+        self
+    }
+
+    /// Sets the seeds. Defaults to `1..=1`. If the environment variable `LITTLE_RAFT_TEST_SEED` is
+    /// set, only that seed runs.
+    pub fn seeds(mut self, seeds: RangeInclusive<u64>) -> Self {
+        self.seeds = seeds;
+        self
+    }
+
+    /// Sets the virtual time after which a run fails, so that a test cannot hang. Defaults to ten
+    /// minutes.
+    pub fn time_limit(mut self, limit: Duration) -> Self {
+        self.time_limit = limit;
+        self
+    }
+
+    /// Bootstraps a cluster for each seed, waits for its first leader, and runs `test`.
+    ///
+    /// The replicas run within this future, on the current thread. Await their results, because a
+    /// blocking [`wait`](littleraft::Pending::wait) panics.
+    ///
+    /// # Panics
+    ///
+    /// Panics as soon as `test` or a [task](App::task) panics, or at the time limit. The message
+    /// contains the seed and the last faults.
+    ///
+    /// Also panics unless tokio's clock is paused, as in `#[tokio::test(start_paused = true)]`.
+    pub async fn run(self, mut test: impl AsyncFnMut(TestCluster<M>)) {
+        assert!(
+            is_clock_paused(),
+            "a test cluster needs a paused clock; use `#[tokio::test(start_paused = true)]`"
+        );
+        let seeds = selected_seed().map_or(self.seeds.clone(), |seed| seed..=seed);
+        let mut start = Instant::now();
+        for seed in seeds {
+            while start < Instant::now() {
+                start += ALIGNMENT;
+            }
+            sleep_until(start).await;
+            let run = Run::new(seed, self.replicas);
+            let outcome = AssertUnwindSafe(self.supervise(&run, &mut test)).catch_unwind();
+            if let Err(panic) = outcome.await {
+                panic!("{}", run.report(&*panic));
+            }
+        }
+    }
+
+    async fn supervise(&self, run: &Run, test: &mut impl AsyncFnMut(TestCluster<M>)) {
+        let cluster = TestCluster {
+            hosts: SendWrapper::new(run.hosts.clone()),
+            has_random_faults: watch::Sender::new(false),
+            machine: PhantomData,
+        };
+        let body = async {
+            self.bootstrap(&cluster).await;
+            test(cluster.clone()).await;
+        };
+        // The driver comes last, so that it sees the effects of the other futures.
+        tokio::select! {
+            biased;
+            () = body => {}
+            () = sleep(self.time_limit) => panic!(
+                "the test has not finished after {:?} of virtual time, which does not wait for real \
+                 sockets, files or threads; if the test needs longer, raise `Test::time_limit`",
+                self.time_limit
+            ),
+            never = cluster.run_faults() => match never {},
+            never = run.hosts.drive() => match never {},
+        }
+    }
+
+    async fn bootstrap(&self, cluster: &TestCluster<M>) {
+        for id in 1..=self.replicas {
+            if let Err(error) = cluster.start(id, &self.app) {
+                panic!("replica {id} refuses to start: {error}");
+            }
+        }
+        for id in 1..=self.replicas {
+            if let Err(error) = cluster.replica(id).started().await {
+                panic!("replica {id} cannot enter the cluster: {error}");
+            }
+        }
+        if self.replicas > 0 {
+            cluster.leader().await;
+        }
+    }
+}
+
+/// The hosts of one seed, which are stopped when this value is dropped.
+struct Run {
+    seed: u64,
+    hosts: Rc<Hosts>,
+    _guard: VirtualTimeGuard,
+}
+
+impl Run {
+    fn new(seed: u64, replicas: u64) -> Self {
+        Self {
+            seed,
+            hosts: Hosts::new(seed, replicas),
+            _guard: VirtualTimeGuard::enter(),
+        }
+    }
+
+    fn report(&self, panic: &dyn Any) -> String {
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        let message = message.or(panic.downcast_ref::<&str>().copied());
+        let (seed, shared) = (self.seed, &self.hosts.shared);
+        let events = Vec::from(shared.lock().history.clone()).join("\n");
+        format!(
+            "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\n\
+             To replay it, run this test with {SEED_VARIABLE}={seed}",
+            shared.origin.elapsed().as_secs_f64(),
+            message.unwrap_or("no panic message"),
+        )
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        self.hosts.clear();
+    }
+}
+
+fn is_clock_paused() -> bool {
+    if Handle::try_current().is_err() {
+        return false;
+    }
+    let before = Instant::now();
+    std::thread::sleep(Duration::from_micros(1));
+    before == Instant::now()
+}
+
+fn selected_seed() -> Option<u64> {
+    let text = env::var(SEED_VARIABLE).ok()?;
+    let Ok(seed) = text.parse() else {
+        panic!("{SEED_VARIABLE} is not a number: {text:?}");
+    };
+    Some(seed)
+}

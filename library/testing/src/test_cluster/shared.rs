@@ -1,0 +1,188 @@
+//! The state of a run that replicas reach through their transport and their host: the clock, the
+//! messages in flight and the history.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use futures_util::task::AtomicWaker;
+use littleraft::transport::{Cluster, Codec, Inbox, Message};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::internal::network::Network;
+use crate::internal::random::{Random, hash};
+
+/// The range of the latency of a message, in nanoseconds.
+const LATENCY: (u64, u64) = (100_000, 2_000_000);
+/// The same limit as that of the TCP transport.
+const MAX_MESSAGE_BYTES: usize = (16 << 20) + (64 << 10);
+/// The number of events that the report of a failure shows.
+const HISTORY_MAX: usize = 25;
+
+pub(super) struct Shared {
+    pub(super) origin: Instant,
+    /// Wakes the future that runs the processes and delivers the messages.
+    pub(super) driver: AtomicWaker,
+    /// Notified whenever a replica begins to write its log.
+    pub(super) writes: Notify,
+    state: Mutex<State>,
+}
+
+pub(super) struct State {
+    pub(super) random: Random,
+    pub(super) network: Network,
+    /// The additional latency of each host's messages.
+    pub(super) delays: BTreeMap<u64, Duration>,
+    /// A hash of all delivered messages and their times.
+    pub(super) trace: u64,
+    pub(super) history: VecDeque<String>,
+    /// The started transports by number, each with its host. If several have the same address, the
+    /// oldest one receives.
+    inboxes: BTreeMap<u64, (u64, Inbox)>,
+    /// The messages by arrival time and number, each with the sending host and the receiving inbox.
+    in_flight: BTreeMap<(u64, u64), (u64, u64, Box<Message>)>,
+    last_number: u64,
+}
+
+impl Shared {
+    pub(super) fn new(seed: u64) -> Arc<Self> {
+        Arc::new(Self {
+            origin: Instant::now(),
+            driver: AtomicWaker::new(),
+            writes: Notify::new(),
+            state: Mutex::new(State {
+                random: Random::new(seed),
+                network: Network::default(),
+                delays: BTreeMap::new(),
+                trace: 0,
+                history: VecDeque::new(),
+                inboxes: BTreeMap::new(),
+                in_flight: BTreeMap::new(),
+                last_number: 0,
+            }),
+        })
+    }
+
+    /// Returns the nanoseconds since the start of the run.
+    pub(super) fn now(&self) -> u64 {
+        self.origin.elapsed().as_nanos() as u64
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn waker(self: &Arc<Self>) -> Waker {
+        self.clone().into()
+    }
+
+    /// Adds an event to the history.
+    pub(super) fn record(&self, event: String) {
+        let seconds = self.origin.elapsed().as_secs_f64();
+        let history = &mut self.lock().history;
+        if history.len() == HISTORY_MAX {
+            history.pop_front();
+        }
+        history.push_back(format!("{seconds:>9.3} s  {event}"));
+    }
+
+    /// Delivers the messages that are due, unless their link has been cut in the meantime.
+    pub(super) fn deliver(&self, now: u64) {
+        let state = &mut *self.lock();
+        while let Some(next) = state.in_flight.first_entry()
+            && next.key().0 <= now
+        {
+            let (from, inbox, message) = next.remove();
+            if let Some((to, inbox)) = state.inboxes.get(&inbox)
+                && !state.network.cut.contains(&(from, *to))
+            {
+                state.trace = hash(state.trace ^ now, &message.to_bytes());
+                inbox.deliver(message);
+            }
+        }
+    }
+
+    pub(super) fn next_arrival(&self) -> Option<u64> {
+        self.lock().in_flight.keys().next().map(|(at, _)| *at)
+    }
+
+    /// Reports a crash to the hosts that can reach `host`, as TCP does if the host itself is up.
+    pub(super) fn report_crash(&self, host: u64, address: &str) {
+        let state = self.lock();
+        for (peer, inbox) in state.inboxes.values() {
+            if !state.network.cut.contains(&(host, *peer)) {
+                inbox.crashed(address);
+            }
+        }
+    }
+
+    /// Returns whether a replica on this host has started its simulated transport.
+    pub(super) fn is_listening(&self, host: u64) -> bool {
+        self.lock().inboxes.values().any(|(own, _)| *own == host)
+    }
+}
+
+impl Wake for Shared {
+    fn wake(self: Arc<Self>) {
+        self.driver.wake();
+    }
+}
+
+impl State {
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+}
+
+/// The transport of one replica. Like TCP, it preserves the order of the messages on each link.
+pub(super) struct Transport {
+    pub(super) shared: Arc<Shared>,
+    pub(super) host: u64,
+    /// The number of its inbox, once it has started.
+    pub(super) number: Option<u64>,
+}
+
+impl Cluster for Transport {
+    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
+        let mut state = self.shared.lock();
+        let number = state.next_number();
+        state.inboxes.insert(number, (self.host, inbox));
+        self.number = Some(number);
+        Ok(())
+    }
+
+    fn send(&self, address: &str, message: Box<Message>) {
+        let state = &mut *self.shared.lock();
+        let mut inboxes = state.inboxes.iter();
+        let Some((&inbox, &(to, _))) = inboxes.find(|(_, (_, inbox))| inbox.address() == address)
+        else {
+            return;
+        };
+        let link = (self.host, to);
+        if state.network.cut.contains(&link) {
+            return;
+        }
+        let delay = state.delays.get(&self.host).max(state.delays.get(&to));
+        let delay = delay.map_or(0, |delay| delay.as_nanos() as u64);
+        let arrival = self.shared.now() + delay + state.random.between(LATENCY.0, LATENCY.1);
+        let key = (state.network.keep_order(link, arrival), state.next_number());
+        state.in_flight.insert(key, (self.host, inbox, message));
+        self.shared.driver.wake();
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        MAX_MESSAGE_BYTES
+    }
+}
+
+impl Drop for Transport {
+    fn drop(&mut self) {
+        if let Some(number) = self.number {
+            self.shared.lock().inboxes.remove(&number);
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Typical bugs.

@@ -1,0 +1,84 @@
+//! Mistakes in a test give an error instead of hanging.
+
+use std::time::Duration;
+
+use littleraft::Replica;
+use littleraft::transport::MemoryCluster;
+use littleraft_testing::{App, Test};
+
+use crate::{Counter, assert_fails, counters};
+
+#[tokio::test(start_paused = true)]
+async fn blocking_wait_is_rejected() {
+    let test = counters().run(async |cluster| drop(cluster.replica(1).propose(1).wait()));
+    assert_fails(test, "use `.await`").await;
+    let test = counters().run(async |cluster| {
+        drop(cluster.replica(1).propose(1).wait_timeout(Duration::MAX));
+    });
+    assert_fails(test, "use `.await`").await;
+}
+
+#[tokio::test]
+async fn running_clock_is_rejected() {
+    assert_fails(counters().run(async |_| {}), "start_paused = true").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replica_on_real_sockets_is_rejected() {
+    let app = App::with(|_, _| {
+        let own = Replica::builder(1).members([(1, "127.0.0.1:7001")]);
+        own.start(Counter::default)
+    });
+    assert_fails(Test::new(app).run(async |_| {}), "real threads and sockets").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_transport_is_rejected() {
+    let app = App::with(|builder, _| {
+        builder
+            .cluster(MemoryCluster::new().link(1))
+            .start(Counter::default)
+    });
+    assert_fails(
+        Test::new(app).run(async |_| {}),
+        "does not use the simulated network",
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_a_real_socket_ends_at_the_time_limit() {
+    let test = counters()
+        .time_limit(Duration::from_secs(10))
+        .run(async |_| {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            drop(listener.accept().await);
+        });
+    assert_fails(test, "does not wait for real sockets").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unknown_and_crashed_hosts_are_named() {
+    assert_fails(
+        counters().run(async |cluster| cluster.isolate(4)),
+        "has no host 4",
+    )
+    .await;
+    let test = counters().run(async |cluster| {
+        cluster.crash(2);
+        cluster.replica(2);
+    });
+    assert_fails(test, "host 2 has crashed").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_of_a_task_fails_the_test() {
+    let app = App::new(Counter::default).task(async |replica| {
+        assert_ne!(replica.propose(1).await, Ok(3), "third proposal");
+    });
+    assert_fails(
+        Test::new(app).run(async |_| std::future::pending().await),
+        "third proposal",
+    )
+    .await;
+}
