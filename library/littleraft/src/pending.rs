@@ -120,6 +120,7 @@ impl<T, E> Future for Pending<T, E> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = self.slot.take_or(|| Wakeup::Task(context.waker().clone()));
+        let result = result.inspect(|_| VirtualTimeGuard::count_result());
         result.map_or(Poll::Pending, Poll::Ready)
     }
 }

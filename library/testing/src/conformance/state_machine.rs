@@ -30,7 +30,7 @@ const RESPONSES: &str = "a response is unchanged by encoding and decoding";
 /// state machine that stores its state on disk can compare its contents, and should use
 /// [`durable_state_machine`].
 ///
-/// Pass a few hundred commands, including invalid ones. The simulator (`littleraft-sim`) also tests
+/// Pass a few hundred commands, including invalid ones. A [`Test`](crate::Test) also covers
 /// crashes and network faults.
 ///
 /// ```

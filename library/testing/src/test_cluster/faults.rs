@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select;
+use littleraft::error::StopReason;
 use littleraft::membership::Role;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
@@ -96,16 +97,24 @@ impl<M: RawStateMachine> TestCluster<M> {
         full.count() >= 3 && statuses.iter().all(is_settled)
     }
 
+    /// Restarts those of these hosts that a fault has taken down.
     pub(super) fn restart_crashed(&self, hosts: Vec<u64>) {
         for id in hosts {
-            let has_app = self.hosts.get(id).restart.is_some();
-            if has_app
-                && !self.is_up(id)
+            if self.needs_restart(id)
                 && let Err(error) = self.restart(id)
             {
                 panic!("replica {id} refuses to restart: {error}");
             }
         }
+    }
+
+    /// A full disk stops a replica that is still creating its files.
+    fn needs_restart(&self, id: u64) -> bool {
+        let Some(status) = self.hosts.status(id) else {
+            return self.hosts.get(id).restart.is_some();
+        };
+        let has_failed = status.stopped.as_ref().is_some_and(StopReason::is_failure);
+        has_failed && self.hosts.get(id).disk.has_failed_operation()
     }
 
     async fn sleep_up_to(&self, millis: u64) {

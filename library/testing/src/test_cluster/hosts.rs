@@ -6,14 +6,15 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
+use std::{fs, mem};
 
 use littleraft::config::Config;
 use littleraft::error::StartError;
-use littleraft::internal::{self, VirtualProcess};
+use littleraft::internal::{self, VirtualProcess, VirtualTimeGuard};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use littleraft::{Builder, Replica};
@@ -158,7 +159,7 @@ impl Hosts {
     /// Cuts the power of a host, unless it is down already.
     pub(super) fn crash(&self, id: u64) {
         let mut host = self.get(id);
-        let processes = std::mem::take(&mut host.processes);
+        let processes = mem::take(&mut host.processes);
         let running = host.running.take();
         let disk = host.disk.clone();
         host.is_paused = false;
@@ -185,7 +186,7 @@ impl Hosts {
         self.get(id).disk = SimDisk::default();
         let dir = self.state_dir(id);
         if dir.exists() {
-            std::fs::remove_dir_all(dir).expect("state directory should be removable");
+            fs::remove_dir_all(dir).expect("state directory should be removable");
         }
     }
 
@@ -193,7 +194,7 @@ impl Hosts {
     pub(super) fn clear(&self) {
         for id in self.ids() {
             self.get(id).restart = None;
-            let processes = std::mem::take(&mut self.get(id).processes);
+            let processes = mem::take(&mut self.get(id).processes);
             let running = self.get(id).running.take();
             drop((processes, running));
         }
@@ -206,7 +207,11 @@ impl Hosts {
     /// Runs the processes and delivers their messages.
     pub(super) async fn drive(&self) -> Infallible {
         let mut timer = pin!(sleep_until(self.shared.origin));
+        let mut last_poll = 0;
         poll_fn(|context| {
+            if mem::replace(&mut last_poll, self.shared.now()) < self.shared.now() {
+                VirtualTimeGuard::time_advanced();
+            }
             // Wakeups during the rounds need not reach the runtime, because another round follows.
             self.shared.driver.take();
             let is_idle = (0..ROUNDS_MAX).any(|_| !self.run_round());
@@ -244,7 +249,7 @@ impl Hosts {
         deadlines.chain(self.shared.next_arrival()).min()
     }
 
-    fn active_processes(&self) -> Vec<std::rc::Weak<RefCell<Process>>> {
+    fn active_processes(&self) -> Vec<Weak<RefCell<Process>>> {
         let hosts = self.hosts.borrow();
         let active = hosts.values().filter(|host| !host.is_paused);
         Vec::from_iter(active.flat_map(|host| host.processes.iter().map(Rc::downgrade)))

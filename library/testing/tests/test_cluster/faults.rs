@@ -247,3 +247,15 @@ async fn random_faults_lose_no_acknowledged_write() {
     });
     test.await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn replica_that_a_full_disk_has_stopped_is_restarted() {
+    let test = counters().run(async |cluster| {
+        cluster.wipe(3);
+        cluster.restart(3).unwrap();
+        cluster.fill_disk(3);
+        cluster.replica(3).started().await.unwrap_err();
+        cluster.assert_agreement(|counter| counter.0).await;
+    });
+    test.await;
+}

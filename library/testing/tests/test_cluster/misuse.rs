@@ -82,3 +82,13 @@ async fn panic_of_a_task_fails_the_test() {
     )
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn retry_loop_without_a_sleep_is_rejected() {
+    let test = counters().run(async |cluster| {
+        let replica = cluster.replica(1);
+        cluster.crash(1);
+        while replica.propose(1).await.is_err() {}
+    });
+    assert_fails(test, "sleep before you repeat").await;
+}
